@@ -13,7 +13,7 @@ impl World {
         match target {
             Target::Current(bucket) => self.bucket_text(bucket),
             Target::Next(bucket) => format!("next {}", self.bucket_text(bucket)),
-            Target::Ahead { bucket, .. } => format!("share of {}", self.bucket_text(bucket)),
+            Target::Ahead { bucket, .. } => format!("later {}", self.bucket_text(bucket)),
             Target::Lease(lease) | Target::Share { lease, .. } => self.lease_name(*lease),
         }
     }
@@ -30,9 +30,11 @@ impl World {
 
     fn item_text(&self, item: &Item) -> String {
         let told = [
+            ("wants a share of", item.target.wanted()),
             ("wants", item.want),
             ("needs", item.need),
             ("settled", item.settled),
+            ("refilled", item.target.refilled()),
             ("overran", item.overrun),
             ("returned", item.returned),
         ];
@@ -41,7 +43,8 @@ impl World {
         match item.keep {
             Keep::Close => told.push("closes".to_owned()),
             Keep::Open if told.is_empty() => told.push("nothing new".to_owned()),
-            Keep::Open | Keep::Exact { .. } => {}
+            Keep::Exact { .. } => told.push("exactly".to_owned()),
+            Keep::Open => {}
         }
         format!("{} {}", self.target_text(&item.target), told.join(", "))
     }

@@ -7,8 +7,9 @@ use tollgate_ratelimit::journal::Record;
 use tollgate_ratelimit::quota_state::command::{Batch, Command, Target};
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse, Outcome};
 
+use crate::scenarios::replica::{restored, written};
 use crate::scenarios::words::Args;
-use crate::scenarios::world::{World, restored, written};
+use crate::scenarios::world::World;
 
 /// The maximum number of batches in one exchange. More indicate a loop.
 const MAX_ROUNDS: usize = 8;
@@ -58,9 +59,9 @@ impl World {
         }
         words.expect("restarts")?;
         words.done()?;
-        let bytes = written(&self.quota_state)?;
-        self.quota_state = restored(&bytes)?;
-        let same = written(&self.quota_state)? == bytes;
+        let bytes = written(&self.replica().quota_state)?;
+        self.replica_mut().quota_state = restored(&bytes)?;
+        let same = written(&self.replica().quota_state)? == bytes;
         self.say(if same { "same bytes" } else { "OTHER BYTES" });
         Ok(())
     }
@@ -89,7 +90,9 @@ impl World {
         for (item, said) in batch.items.iter().zip(&answer.items) {
             if let ItemResponse::Lease(state) = said {
                 let name = self.target_text(&item.target);
-                self.lease_names.insert(state.lease, name.trim_start_matches("next ").to_owned());
+                self.replica_mut()
+                    .lease_names
+                    .insert(state.lease, name.trim_start_matches("next ").to_owned());
             }
         }
         let text = self.response_text(batch, &answer);

@@ -1,12 +1,13 @@
-//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, a real quota state and real journals, and
+//! Runs the scenarios in `testdata/scenarios/*.txt` against real wallets, real quota states and real journals, and
 //! compares the output. The scenarios also serve as documentation.
 //!
 //! A file has a title, a line `shows: <rule>, ...`, a paragraph, and then blocks of commands, `----`, the expected
-//! output and an empty line. `UPDATE_GOLDEN=1` rewrites the output; review the diff afterwards.
+//! output and an empty line. `UPDATE_GOLDEN=1` rewrites the output; review the diff afterwards. A command addresses the
+//! global quota state, unless it begins with a region or with one of its nodes.
 //!
 //! ```text
-//!  script: blocks of a file ─▶ world: time, quota state, nodes ─▶ lines ─▶ script: compared, or written
-//!                                │ operator · traffic · exchange · show
+//!  script: blocks of a file ─▶ world: time, replicas, nodes ─▶ lines ─▶ script: compared, or written
+//!                                │ operator · traffic · exchange · regions · show
 //!                                └─ node: wallet, holds ─ disk: journal ─ recovery: after a crash
 //! ```
 
@@ -16,6 +17,8 @@ mod exchange;
 mod node;
 mod operator;
 mod recovery;
+mod regions;
+mod replica;
 mod script;
 mod show;
 mod texts;
@@ -31,58 +34,68 @@ use std::path::{Path, PathBuf};
 use script::Script;
 use world::World;
 
-/// Every rule that must have a scenario: sections of the design, and rows of its table of failures.
-const RULES: [&str; 49] = [
-    "4.1 requests",
-    "4.1 tokens by kind",
-    "4.1 cost",
-    "4.1 expressions",
-    "4.1 calendar windows",
-    "4.1 daylight saving",
-    "4.1 calendars run out",
-    "4.1 rolling windows",
-    "4.1 lifetime",
-    "4.1 strict",
-    "4.1 bounded",
-    "4.1 shadow",
-    "4.1 stacked budgets",
-    "4.1 on exhaustion",
-    "4.2 one batch in flight",
-    "4.2 sequence numbers",
-    "4.3 conservation",
-    "4.3 leases bound what a node spends",
-    "4.3 leases belong to windows",
-    "4.3 settled once",
-    "4.3 same commands, same bytes",
-    "4.3 one end for each reservation",
-    "4.4 sizing",
-    "4.4 shrinking tail",
-    "4.4 recall",
-    "4.4 refusal cache",
-    "4.4 idle leases",
-    "4.5 crash and replay",
-    "4.5 unknown",
-    "4.5 power loss",
-    "4.5 torn journal",
-    "4.5 lost disk",
-    "4.5 validity",
-    "4.5 forget",
-    "4.6 extension",
-    "4.6 wait or never",
-    "4.6 debt",
-    "8 a node",
-    "8 the leader",
-    "8 a minority partition",
-    "8 quorum lost",
-    "8 disk failing",
-    "limits change",
-    "budgets are deleted",
-    "credits and corrections",
-    "retention",
-    "roll-over",
-    "a node's clock jumps",
-    "draining",
+/// Every rule that must have a scenario, by topic.
+const RULES: [&str; 56] = [
+    "budgets: requests",
+    "budgets: tokens by kind",
+    "budgets: cost",
+    "budgets: expressions",
+    "budgets: calendar windows",
+    "budgets: daylight saving",
+    "budgets: calendars run out",
+    "budgets: rolling windows",
+    "budgets: lifetime",
+    "budgets: strict",
+    "budgets: bounded",
+    "budgets: shadow",
+    "budgets: stacked budgets",
+    "budgets: on exhaustion",
+    "budgets: retention",
+    "invariants: conservation",
+    "invariants: leases bound what a node spends",
+    "invariants: leases belong to windows",
+    "invariants: settled once",
+    "invariants: same commands, same bytes",
+    "invariants: one end for each reservation",
+    "batches: one batch in flight",
+    "batches: sequence numbers",
+    "leasing: sizing",
+    "leasing: shrinking tail",
+    "leasing: recall",
+    "leasing: refusal cache",
+    "leasing: idle leases",
+    "leasing: extension",
+    "leasing: wait or never",
+    "leasing: debt",
+    "leasing: roll-over",
+    "leasing: draining",
+    "operators: limits change",
+    "operators: budgets are deleted",
+    "operators: credits and corrections",
+    "recovery: crash and replay",
+    "recovery: unknown",
+    "recovery: power loss",
+    "recovery: torn journal",
+    "recovery: lost disk",
+    "recovery: validity",
+    "recovery: forget",
+    "failures: a node",
+    "failures: the leader",
+    "failures: a minority partition",
+    "failures: quorum lost",
+    "failures: disk failing",
+    "failures: a node's clock jumps",
+    "fast limits: shares",
+    "fast limits: exact leases",
+    "regions: advances",
+    "regions: claims",
+    "regions: recalls",
+    "regions: partitions",
+    "regions: grant permits",
 ];
+
+const INDEX_HEAD: &str = "# Rules, and the scenarios that show them\n\n\
+    The [protocol page](../../PROTOCOL.md) explains the rules.\n\n";
 
 fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/scenarios")
@@ -137,7 +150,7 @@ fn the_index_names_every_scenario_and_every_rule_has_one() {
             shown.entry(rule).or_default().push(format!("[{}]({name})", script.title));
         }
     }
-    let mut index = "# Rules, and the scenarios that show them\n\n".to_owned();
+    let mut index = INDEX_HEAD.to_owned();
     for rule in RULES {
         let files = shown.get(rule).unwrap_or_else(|| panic!("no scenario shows {rule:?}"));
         writeln!(index, "- **{rule}**: {}", files.join("; ")).expect("a String takes all that is written");
@@ -164,7 +177,8 @@ fn script_errors_report_their_line() {
         ("+5x", 5, "expected a duration such as 1h30m, not \"5x\"", "a duration"),
     ];
     for (commands, line, problem, why) in rows {
-        let text = format!("title\nshows: 4.1 strict\n\nWords.\n{commands}\n----\n").replace("Words.\n", "");
+        let text =
+            format!("title\nshows: budgets: strict\n\nWords.\n{commands}\n----\n").replace("Words.\n", "");
         let result = Script::parse(&text).and_then(|script| script.run(&mut World::new()));
         let (at, told) = result.expect_err(why);
         assert_eq!((at, told.contains(problem)), (line - 1, true), "{why}: line {at}: {told}");
@@ -174,7 +188,7 @@ fn script_errors_report_their_line() {
 /// The runner must be able to fail: output is compared exactly.
 #[test]
 fn a_wrong_outcome_is_shown_with_its_line() {
-    let text = "title\nshows: 4.1 strict\n\nnode A\n----\nA serves as session 2\n";
+    let text = "title\nshows: budgets: strict\n\nnode A\n----\nA serves as session 2\n";
     let got = Script::parse(text).and_then(|script| script.run(&mut World::new())).expect("it runs");
     assert_ne!(got, text);
     let shown = script::difference("file.txt", text, &got);

@@ -21,6 +21,8 @@ use crate::scenarios::world::START;
 /// A simulated node.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
+    /// The region whose group it leases from. `None` if it leases from the global quota state.
+    pub(crate) region: Option<String>,
     /// The incarnation of its current or last process.
     pub(crate) run: u64,
     /// The clock offset at the start of the scenario.
@@ -84,9 +86,10 @@ pub(crate) struct Waiting {
 }
 
 impl Node {
-    pub(crate) fn new(id: u64, ahead_ms: u64) -> Self {
+    pub(crate) fn new(id: u64, region: Option<String>, ahead_ms: u64) -> Self {
         Self {
             id: NodeId(id),
+            region,
             run: 0,
             ahead_ms,
             boots: 1,

@@ -120,7 +120,8 @@ impl World {
     }
 
     fn change_limit(&mut self, name: &str, limit: u64, burst: Option<u64>) -> Result<(), String> {
-        let (_, budget) = self.quota_state.budget(name).ok_or_else(|| format!("no budget {name}"))?;
+        let (_, budget) =
+            self.replica().quota_state.budget(name).ok_or_else(|| format!("no budget {name}"))?;
         let mut budget = Budget { limit, ..budget.clone() };
         if let (Window::Rolling(rolling), Some(burst)) = (&mut budget.window, burst) {
             rolling.burst = burst;
@@ -132,7 +133,8 @@ impl World {
         let name = words.next("a budget")?;
         let more = words.number("how many windows")?;
         words.done()?;
-        let (_, budget) = self.quota_state.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
+        let (_, budget) =
+            self.replica().quota_state.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
         let Window::Fixed(fixed) = &budget.window else { return Err(format!("{name} has no calendar")) };
         let last = fixed.boundaries.last().copied().unwrap_or(self.now);
         let boundaries = boundaries(fixed.every, &fixed.zone, last, more + 1)?;

@@ -22,7 +22,7 @@ impl World {
             return Err(format!("node {name} is there already"));
         }
         let id = self.nodes.len() as u64 + 1;
-        self.nodes.insert(name.to_owned(), Node::new(id, ahead_ms));
+        self.nodes.insert(name.to_owned(), Node::new(id, self.addressed.clone(), ahead_ms));
         self.run_process(name)
     }
 
@@ -81,6 +81,12 @@ impl World {
         one.run += 1;
         let Some((session, earlier)) = self.open_session(name)? else { return Ok(()) };
         let wallet = Wallet::new(session, Settings::default());
+        if self.spans_regions {
+            wallet.use_shares(Some(self.now), self.clock(name)?);
+            if self.addressed.is_none() {
+                wallet.use_exact_leases();
+            }
+        }
         let life = Process { session, wallet, holds: BTreeMap::new(), waits: BTreeMap::new() };
         let one = self.node(name)?;
         let sent = std::mem::take(&mut one.wire);
@@ -102,7 +108,7 @@ impl World {
             return Ok(None);
         }
         let (session, earlier) = self.ask_session(name)?;
-        self.session_names.insert(session, name.to_owned());
+        self.replica_mut().session_names.insert(session, name.to_owned());
         let one = self.node(name)?;
         let opened = Opened { session, incarnation: one.run, node: one.id, boot: one.boot() };
         one.disk.open(opened)?;

@@ -19,6 +19,7 @@ impl World {
         }
         match what.as_str() {
             "leases" => self.show_leases(words),
+            "advances" => self.show_advances(words),
             "rows" => self.show_rows(words),
             "closed" => self.show_closed(words),
             "books" => self.show_books(words),
@@ -27,7 +28,7 @@ impl World {
                 words.done()?;
                 let now = self.now;
                 let (_, budget) =
-                    self.quota_state.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
+                    self.replica().quota_state.budget(&name).ok_or_else(|| format!("no budget {name}"))?;
                 let span = budget.window.span_at(now);
                 self.say(span.map_or_else(|| "none is known".to_owned(), texts::window));
                 Ok(())
@@ -35,13 +36,13 @@ impl World {
             "time" => {
                 words.done()?;
                 let now = texts::moment(self.now);
-                let told = texts::moment(self.quota_state.now());
+                let told = texts::moment(self.replica().quota_state.now());
                 self.say(format!("it is {now}; the ledger's last command was at {told}"));
                 Ok(())
             }
             "entries" => {
                 words.done()?;
-                let entries = self.quota_state.adjustments().map(|booked| {
+                let entries = self.replica().quota_state.adjustments().map(|booked| {
                     let entry = &booked.entry;
                     format!("{} {} by {}: {}", texts::moment(booked.at), entry.id, entry.by, entry.reason)
                 });
@@ -59,7 +60,8 @@ impl World {
     fn show_bucket(&mut self, text: &str) -> Result<(), String> {
         let name = self.bucket(text)?;
         let unit = self.rule(name.budget).unit.clone();
-        let mut open: Vec<BucketView> = self.quota_state.buckets().filter(|view| view.name == name).collect();
+        let mut open: Vec<BucketView> =
+            self.replica().quota_state.buckets().filter(|view| view.name == name).collect();
         open.sort_by_key(|view| view.window.start);
         if open.is_empty() {
             self.say(format!("{text}: nothing is open"));
@@ -92,12 +94,13 @@ impl World {
         words.done()?;
         let name = self.bucket(&text)?;
         let starts: Vec<_> = self
+            .replica()
             .quota_state
             .buckets()
             .filter(|view| view.name == name)
             .map(|view| view.window.start)
             .collect();
-        let leases = starts.iter().flat_map(|start| self.quota_state.leases(&name, *start));
+        let leases = starts.iter().flat_map(|start| self.replica().quota_state.leases(&name, *start));
         let lines = leases.map(|lease| {
             let record = lease.record;
             let mut told = vec![format!(
@@ -164,7 +167,7 @@ impl World {
             }
         }
         words.done()?;
-        let lines = self.quota_state.rows().query(&query);
+        let lines = self.replica().quota_state.rows().query(&query);
         if lines.is_empty() {
             self.say("no rows");
         }
@@ -175,7 +178,7 @@ impl World {
     fn show_closed(&mut self, mut words: Args) -> Result<(), String> {
         let name = words.next("a budget")?;
         words.done()?;
-        let (earlier, closed) = self.quota_state.closed(self.bucket(&name)?.budget);
+        let (earlier, closed) = self.replica().quota_state.closed(self.bucket(&name)?.budget);
         if closed.is_empty() {
             self.say("no window is closed");
         }
@@ -203,7 +206,7 @@ impl World {
         let id = self.bucket(&name)?.budget;
         let unit = self.rule(id).unit.clone();
         let mut total = Row::default();
-        for line in self.quota_state.rows().query(&Query::default()) {
+        for line in self.replica().quota_state.rows().query(&Query::default()) {
             total = line.row;
         }
         let Usage { input, cached_input, output, reasoning, total: tokens, .. } = total.usage;
@@ -218,7 +221,7 @@ impl World {
             Unit::Expression(_) => return Err("rows do not keep expressions".to_owned()),
         };
         let [spent, rows] =
-            [self.quota_state.total_spent(id), rows].map(|sum| texts::amount(&unit, sum.into()));
+            [self.replica().quota_state.total_spent(id), rows].map(|sum| texts::amount(&unit, sum.into()));
         self.say(format!("{name}: {spent} by its buckets, {rows} by the rows"));
         Ok(())
     }

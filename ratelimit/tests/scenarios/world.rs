@@ -1,15 +1,16 @@
-//! The state of a scenario: time, one quota state, nodes and messages in flight. It changes only through commands.
+//! The state of a scenario: time, quota states, nodes and messages in flight. It changes only through commands.
 
 use std::collections::BTreeMap;
 
-use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::quota_state::command::{Command, LeaseId, SessionId};
-use tollgate_ratelimit::quota_state::outcome::{LeaseNotification, NotificationReason, Outcome};
+use tollgate_ratelimit::quota_state::outcome::{NotificationReason, Outcome};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
-use tollgate_ratelimit::wire::{self, snapshot};
+use tollgate_ratelimit::wire;
 
 use crate::scenarios::node::Node;
+use crate::scenarios::regions::Group;
+use crate::scenarios::replica::Replica;
 use crate::scenarios::texts;
 use crate::scenarios::words::{Args, duration};
 
@@ -18,9 +19,12 @@ pub(crate) const START: Timestamp = Timestamp(1_772_409_600_000);
 
 /// The state that a scenario acts on.
 pub(crate) struct World {
-    pub(crate) quota_state: QuotaState,
-    /// All applied commands. Replaying them must produce the same bytes.
-    pub(crate) log: Vec<(Command, Timestamp)>,
+    pub(crate) global: Replica,
+    /// The regional groups, by region.
+    pub(crate) groups: BTreeMap<String, Group>,
+    /// The region whose quota state the running command addresses. `None` for the global one.
+    pub(crate) addressed: Option<String>,
+    pub(crate) spans_regions: bool,
     pub(crate) now: Timestamp,
     /// How far the leader's clock is behind.
     pub(crate) stamps_behind_ms: u64,
@@ -29,9 +33,6 @@ pub(crate) struct World {
     /// The budget definitions that nodes last received.
     pub(crate) rules: BTreeMap<BudgetId, Budget>,
     pub(crate) nodes: BTreeMap<String, Node>,
-    pub(crate) nudges: Vec<LeaseNotification>,
-    pub(crate) lease_names: BTreeMap<LeaseId, String>,
-    pub(crate) session_names: BTreeMap<SessionId, String>,
     pub(crate) entries: u32,
     out: Vec<String>,
 }
@@ -39,17 +40,16 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new() -> Self {
         Self {
-            quota_state: replica(1),
-            log: Vec::new(),
+            global: Replica::new(),
+            groups: BTreeMap::new(),
+            addressed: None,
+            spans_regions: false,
             now: START,
             stamps_behind_ms: 0,
             quorum: true,
             ids: BTreeMap::new(),
             rules: BTreeMap::new(),
             nodes: BTreeMap::new(),
-            nudges: Vec::new(),
-            lease_names: BTreeMap::new(),
-            session_names: BTreeMap::new(),
             entries: 0,
             out: Vec::new(),
         }
@@ -60,19 +60,25 @@ impl World {
         self.out.clear();
         let mut words = Args::of(line);
         let first = words.next("a command")?;
+        self.addressed = self.nodes.get(&first).and_then(|node| node.region.clone());
         if self.nodes.contains_key(&first) {
             let verb = words.next("what the node does")?;
             self.node_does(&first, &verb, words)?;
+        } else if self.groups.contains_key(&first) {
+            let verb = words.next("what the group does")?;
+            self.group_does(&first, &verb, words)?;
         } else if first.starts_with(char::is_uppercase) {
             return Err(format!("no node {first}"));
         } else {
             self.happens(&first, words)?;
         }
-        self.quota_state.check().map_err(|violation| violation.0)?;
+        self.replicas()
+            .try_for_each(|replica| replica.quota_state.check())
+            .map_err(|violation| violation.0)?;
         Ok(std::mem::take(&mut self.out))
     }
 
-    fn happens(&mut self, first: &str, mut words: Args) -> Result<(), String> {
+    pub(crate) fn happens(&mut self, first: &str, mut words: Args) -> Result<(), String> {
         if let Some(ms) = first.strip_prefix('+') {
             self.now = self.now.plus(duration(ms)?);
             return words.done();
@@ -106,9 +112,12 @@ impl World {
                 Ok(())
             }
             "cut" | "heal" => {
-                let name = words.next("a node")?;
+                let name = words.next("a node or a region")?;
                 words.done()?;
-                self.node(&name)?.is_cut_off = first == "cut";
+                match self.groups.get_mut(&name) {
+                    Some(group) => group.is_cut_off = first == "cut",
+                    None => self.node(&name)?.is_cut_off = first == "cut",
+                }
                 Ok(())
             }
             "quorum" => {
@@ -123,6 +132,7 @@ impl World {
                 self.stamps_behind_ms = words.named("behind").map_or(Ok(0), |text| duration(&text))?;
                 words.done()
             }
+            "regions" => self.span_regions(words),
             "ledger" => self.quota_state_does(words),
             "lose" => self.lose(words),
             "again" => self.again(words),
@@ -155,23 +165,23 @@ impl World {
         let bytes = wire::encode_command(command).map_err(|error| error.to_string())?;
         let command = wire::decode_command(&bytes).map_err(|error| error.to_string())?;
         let stamp = Timestamp(self.now.0.saturating_sub(self.stamps_behind_ms));
-        let applied = self.quota_state.apply(&command, stamp);
-        self.log.push((command, stamp));
+        let applied = self.replica_mut().quota_state.apply(&command, stamp);
+        self.replica_mut().log.push((command, stamp));
         for nudge in &applied.notifications {
             let node = self.session_name(nudge.session);
             let what = match nudge.reason {
                 NotificationReason::Recalled => "give back what you can",
-                NotificationReason::Changed => "there is more to be had",
+                NotificationReason::Changed => "ask again",
             };
             let lease = self.lease_name(nudge.lease);
             self.say(format!("nudge to {node}: {lease}: {what}"));
         }
-        self.nudges.extend(applied.notifications);
+        self.replica_mut().nudges.extend(applied.notifications);
         Ok(applied.outcome)
     }
 
     fn notify(&mut self, are_lost: bool) {
-        for nudge in std::mem::take(&mut self.nudges) {
+        for nudge in std::mem::take(&mut self.replica_mut().nudges) {
             let name = self.session_name(nudge.session);
             let now = self.now;
             let Some(node) = self.nodes.get_mut(&name).filter(|node| !are_lost && !node.is_cut_off) else {
@@ -184,17 +194,23 @@ impl World {
         }
     }
 
-    /// Final checks of every scenario: a replica that applies the same commands has the same bytes, and so does a
-    /// restored snapshot.
+    /// The final checks of every scenario.
     pub(crate) fn end(&self) -> Result<(), String> {
-        let bytes = written(&self.quota_state)?;
-        let mut other = replica(2);
-        for (command, stamp) in &self.log {
-            other.apply(command, *stamp);
-        }
-        let restored = restored(&bytes)?;
-        let same = written(&other)? == bytes && written(&restored)? == bytes;
-        same.then_some(()).ok_or("another member, or a snapshot, has other bytes".to_owned())
+        self.replicas().try_for_each(Replica::check_bytes)
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.groups.values().map(|group| &group.replica).chain([&self.global])
+    }
+
+    /// The quota state that the running command addresses.
+    pub(crate) fn replica(&self) -> &Replica {
+        self.addressed.as_ref().map_or(&self.global, |region| &self.groups[region].replica)
+    }
+
+    pub(crate) fn replica_mut(&mut self) -> &mut Replica {
+        let group = self.addressed.as_ref().and_then(|region| self.groups.get_mut(region));
+        group.map_or(&mut self.global, |group| &mut group.replica)
     }
 
     pub(crate) fn say(&mut self, line: impl Into<String>) {
@@ -215,11 +231,15 @@ impl World {
     }
 
     pub(crate) fn session_name(&self, session: SessionId) -> String {
-        self.session_names.get(&session).cloned().unwrap_or_else(|| format!("session {}", session.0))
+        self.replica()
+            .session_names
+            .get(&session)
+            .cloned()
+            .unwrap_or_else(|| format!("session {}", session.0))
     }
 
     pub(crate) fn lease_name(&self, lease: LeaseId) -> String {
-        self.lease_names.get(&lease).cloned().unwrap_or_else(|| format!("lease {}", lease.slot))
+        self.replica().lease_names.get(&lease).cloned().unwrap_or_else(|| format!("lease {}", lease.slot))
     }
 
     /// `budget/key`, or the budget's name alone.
@@ -237,24 +257,4 @@ impl World {
         let name = self.rules.get(&bucket.budget).map_or("?", |rule| rule.name.as_str());
         if bucket.key.0.is_empty() { name.to_owned() } else { format!("{name}/{}", bucket.key.0) }
     }
-}
-
-/// A quota state's snapshot.
-pub(crate) fn written(quota_state: &QuotaState) -> Result<Vec<u8>, String> {
-    let mut writer = snapshot::Writer::begin([7; 16], Vec::new()).map_err(|error| format!("{error:?}"))?;
-    quota_state.write(&mut writer).map_err(|error| format!("{error:?}"))?;
-    writer.finish().map_err(|error| format!("{error:?}"))
-}
-
-/// The quota state of a snapshot.
-pub(crate) fn restored(bytes: &[u8]) -> Result<QuotaState, String> {
-    let mut reader = snapshot::Reader::begin(bytes).map_err(|error| format!("{error:?}"))?;
-    QuotaState::read(&mut reader, 3).map_err(|error| format!("{error:?}"))
-}
-
-/// An empty quota state whose buckets keep their top-ups.
-fn replica(seed: u64) -> QuotaState {
-    let mut quota_state = QuotaState::new(seed);
-    quota_state.set_keeps_top_ups(true);
-    quota_state
 }
