@@ -129,6 +129,20 @@ fn every_file_says_why_it_exists() {
 }
 
 #[test]
+fn the_protocol_page_names_files_that_exist() {
+    let directory = root().join("ratelimit");
+    let page = fs::read_to_string(directory.join("PROTOCOL.md")).expect("the protocol page");
+    let sources = sources();
+    let links = page.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+    let broken_links = links.filter(|link| !directory.join(link).exists());
+    let files =
+        page.split('`').filter(|code| Path::new(code).extension().is_some_and(|ending| ending == "rs"));
+    let missing_files = files.filter(|file| !sources.iter().any(|(path, _)| path.ends_with(file)));
+    let missing: Vec<String> = broken_links.chain(missing_files).map(str::to_owned).collect();
+    check("the protocol page follows the code", &missing);
+}
+
+#[test]
 fn nothing_is_left_unfinished() {
     let marks =
         [concat!("todo", "!("), concat!("unimplemented", "!("), concat!("FIX", "ME"), concat!("XX", "X")];

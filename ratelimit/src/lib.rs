@@ -9,9 +9,10 @@
 //!                      journal: state for crash recovery
 //! ```
 //!
-//! Suggested reading order: [`budget`] and [`window`] (definitions), [`quota_state`] (the replicated state machine),
-//! [`wallet`] (a node's leases), [`capacity`] (who goes first at a provider's limit), `response` (how much to reserve),
-//! [`journal`] (a node's write-ahead log), [`wire`] (versioned encodings).
+//! Start with `PROTOCOL.md`, which has the messages and the invariants. Then read [`budget`] and [`window`]
+//! (definitions), [`quota_state`] (the replicated state machine), [`wallet`] (a node's leases), [`capacity`] (who goes
+//! first at a provider's limit), `response` (how much to reserve), [`journal`] (a node's write-ahead log) and [`wire`]
+//! (versioned encodings).
 //!
 //! # Terms
 //!
@@ -34,21 +35,6 @@
 //! | row | the sum of settlements for one consumer, model, backend and hour |
 //! | ledger | the usage history: all rows |
 //! | forfeit | the balance of a closed session's leases, which counts as spent |
-//!
-//! # Invariants
-//!
-//! 1. For each bucket, `spent + outstanding + free = limit + adjustments`. No part is negative, except `free` after a
-//!    lowered limit, an overrun or a debit.
-//! 2. For each lease on its node, `available + held + spent = granted - withdrawn`, and no part is negative. A node
-//!    spends at most what it has leased, so preventing overspend needs no clock, failure detector or quorum.
-//! 3. A node makes an amount unspendable before it reports the amount as returned.
-//! 4. A lease belongs to one window and one session. Its spend is charged to that window.
-//! 5. A batch is applied once. Lease totals are cumulative, so repeating them has no effect.
-//! 6. The same commands produce the same bytes, and a snapshot restores to the same bytes.
-//! 7. A reservation ends exactly once.
-//!
-//! [`QuotaState::check`] checks the invariants that the quota state can see. The simulator and the model checker check
-//! all of them, and use planted faults ([`fault`]) to prove that they detect violations.
 
 pub mod budget;
 pub mod capacity;

@@ -142,7 +142,7 @@ impl Account {
     }
 
     /// Reporter only. Permanently withdraws up to `max` and returns the amount. It can no longer be spent, so it may be
-    /// reported as returned (invariant 3 in the crate documentation).
+    /// reported as returned (invariant 3 in `PROTOCOL.md`).
     pub fn withdraw(&self, max: Amount) -> Amount {
         let taken = self.take_up_to(max, 0);
         if taken > 0 {

@@ -319,8 +319,8 @@ fn change_terms(entry: &mut LocalBucketState, terms: &Terms) {
 
 #[cfg(test)]
 impl Reporter {
-    /// The amount reserved from each lease. Panics if a lease's counters exceed what was granted (invariant 2 in the
-    /// crate documentation).
+    /// The amount reserved from each lease. Panics if a lease's counters exceed what was granted (invariant 2 in
+    /// `PROTOCOL.md`).
     pub(super) fn held(&self) -> BTreeMap<LeaseId, crate::unit::Amount> {
         let leases = self.entries.iter().flatten().flat_map(|entry| &entry.leases);
         let held = |tracked: &tracked::TrackedLease| {
