@@ -274,7 +274,7 @@ impl Wallet {
 
     /// Sets when the wallet sends heartbeats.
     pub fn set_heartbeats(&self, heartbeats: Heartbeats) {
-        lock(&self.reporter).heartbeats = heartbeats;
+        lock(&self.reporter).set_heartbeats(heartbeats);
     }
 
     /// Tells the wallet whether the ledger has room. While it is scarce, the wallet keeps its rows.

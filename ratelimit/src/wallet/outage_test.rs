@@ -1,4 +1,4 @@
-//! A wallet that starts while no leader can be reached.
+//! A wallet that starts, or takes over from another, while no leader can be reached.
 
 use super::pair_test::{Pair, budget, row};
 use super::*;
@@ -42,4 +42,19 @@ fn usage_from_before_the_session_is_charged_under_its_own_names() {
     }
     assert_eq!(pair.quota_state.total_spent(BudgetId(1)), 3 * USERS);
     assert_eq!(pair.quota_state.rows().rows().count() as u64, USERS);
+}
+
+#[test]
+fn a_wallet_that_leaves_standby_asks_its_leader_at_once_and_only_once() {
+    let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
+    pair.wallets[0].set_heartbeats(Heartbeats::WithLeases);
+    let _running = pair.acquire(0, 1).unwrap();
+    pair.advance(1_000);
+    let before = pair.batches;
+
+    for _ in 0..10 {
+        pair.wallets[0].set_heartbeats(Heartbeats::Always);
+        pair.advance(10);
+        assert_eq!(pair.batches, before + 1);
+    }
 }

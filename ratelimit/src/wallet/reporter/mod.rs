@@ -109,7 +109,7 @@ pub(super) struct Reporter {
     applied_at: Option<Timestamp>,
     /// The leader no longer knows the session.
     is_lost: bool,
-    pub(super) heartbeats: Heartbeats,
+    heartbeats: Heartbeats,
     /// The waiting requests, by ticket.
     waiters: BTreeMap<u64, Waiter>,
     /// The deadline and ticket of each waiting request.

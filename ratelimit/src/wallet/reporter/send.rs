@@ -88,6 +88,15 @@ impl Reporter {
         Some(batch)
     }
 
+    /// A wallet that is about to take over sends a heartbeat at once. If its leader is unreachable too, the node then
+    /// knows that by the time of the failover, and does not have to wait a second time.
+    pub(in crate::wallet) fn set_heartbeats(&mut self, heartbeats: Heartbeats) {
+        if self.heartbeats == Heartbeats::WithLeases && heartbeats == Heartbeats::Always {
+            self.heartbeat_at = NodeTime(0);
+        }
+        self.heartbeats = heartbeats;
+    }
+
     /// Adds urgent requests for first leases to the in-flight batch, and returns the batch if it has grown.
     ///
     /// A batch is first sent only after the journal has been flushed, and this is called in between. The added items
