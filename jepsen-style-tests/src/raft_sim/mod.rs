@@ -1,8 +1,8 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
-//! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, is partitioned,
-//! and has firewalls. Spenders spend from budgets, editors edit resources, an archiver closes and expires ledger segments,
-//! rotators replace the cluster's keys, and an absentee expires and returns. The *nemesis* injects the faults, and the
-//! *observer* checks every entry that a node applies.
+//! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, is
+//! partitioned, and has firewalls. Spenders spend from budgets, editors edit resources, an archiver closes and expires
+//! ledger segments, rotators replace the cluster's keys, and an absentee expires and returns. The *nemesis* injects the
+//! faults, and the *observer* checks every entry that a node applies.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions

@@ -1,5 +1,6 @@
-//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, firewalls, leader transfers, and slow
-//! or lost disks. The faults never exceed what the cluster must survive without losing data, but they may stop its progress.
+//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, firewalls, leader transfers, and
+//! slow or lost disks. The faults never exceed what the cluster must survive without losing data, but they may stop its
+//! progress.
 
 use openraft::AsyncRuntime;
 

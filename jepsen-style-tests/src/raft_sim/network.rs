@@ -1,5 +1,5 @@
-//! The simulated Raft network. Messages are delayed, may be lost, and do not cross partitions or firewalls. A run is the life of a
-//! node's process from start to crash; no message travels to or from a run that has crashed.
+//! The simulated Raft network. Messages are delayed, may be lost, and do not cross partitions or firewalls. A run is
+//! the life of a node's process from start to crash; no message travels to or from a run that has crashed.
 
 use std::error::Error;
 use std::fmt::Display;

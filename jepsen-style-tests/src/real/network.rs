@@ -5,7 +5,8 @@
 //! A partition sets a wrong MAC address in the sender's neighbor table. This method can block a single direction,
 //! affects open connections, notifies neither side, and needs no kernel module.
 //!
-//! A firewall rule uses the same address, as the gateway of a routing table that `ip rule` selects by protocol and port.
+//! A firewall rule uses the same address, as the gateway of a routing table that `ip rule` selects by protocol and
+//! port.
 //!
 //! A node's link can go through the `relay`, a process that adds latency to all traffic except that within the node's
 //! region. The link is then attached to a bridge of its own, and the relay copies packets between two TAP devices:

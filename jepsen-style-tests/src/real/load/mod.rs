@@ -1,5 +1,5 @@
-//! The workload of a run: clients (`chats`, `batches`), an operator (`operator`, `leaked_keys`) and monitoring (`pollers`,
-//! `footprint`). Each task records what it observes until the run ends.
+//! The workload of a run: clients (`chats`, `batches`), an operator (`operator`, `leaked_keys`) and monitoring
+//! (`pollers`, `footprint`). Each task records what it observes until the run ends.
 //!
 //! The constants below are the limits of the test budgets, which `history::Budget` describes.
 

@@ -1,5 +1,5 @@
-//! The property "a connected majority serves": if a majority of the voters can call each other, those of them that reach
-//! the provider serve and are ready within 15 s. So does every other node that can call them all, and be called.
+//! The property "a connected majority serves": if a majority of the voters can call each other, those of them that
+//! reach the provider serve and are ready within 15 s. So does every other node that can call them all, and be called.
 //!
 //! It is checked in the periods in which only firewall rules are active, and uses the ample budget, which is never
 //! exhausted. The 15 s start again whenever any fault begins or ends.

@@ -1,8 +1,8 @@
 //! Serves `tollgate doctor`, which checks the cluster against a checklist for production.
 //!
 //! A *finding* is a failed check, with advice. A *warning* is only mentioned, and fails no check. `nodes` has the
-//! checks of each node's flags, the voters and the clock, and `configuration` has those of the resources. `links` probes
-//! the network between the nodes.
+//! checks of each node's flags, the voters and the clock, and `configuration` has those of the resources. `links`
+//! probes the network between the nodes.
 
 mod configuration;
 mod links;

@@ -1,4 +1,5 @@
-//! The transport for chitchat: a UDP socket that encrypts every datagram. Those for a tunnel's address go there instead.
+//! The transport for chitchat: a UDP socket that encrypts every datagram. Those for a tunnel's address go there
+//! instead.
 //!
 //! UDP has no queue other than the kernel's receive buffer. Datagrams that do not fit are lost, which gossip
 //! tolerates.

@@ -1,7 +1,7 @@
 //! Compares the progress of this node's replica with that of other nodes, as gossip reports it.
 //!
-//! A node can get leases from the leader while its own replica receives nothing. Its configuration then goes out
-//! of date, so it must not report ready. If no heartbeat arrives either, the leader cannot call it: it is *unreachable*.
+//! A node can get leases from the leader while its own replica receives nothing. Its configuration then goes out of
+//! date, so it must not report ready. If no heartbeat arrives either, the leader cannot call it: it is *unreachable*.
 
 use std::sync::Arc;
 use std::time::Duration;
