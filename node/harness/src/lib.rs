@@ -28,6 +28,7 @@ pub mod gateway;
 pub mod google;
 pub mod install;
 pub mod kubernetes;
+pub mod loop_disk;
 pub mod manifest;
 pub mod manifest_builder;
 pub mod mock;

@@ -1,5 +1,6 @@
 //! Facts about the machine that Linux has in `/proc` and macOS in `sysctl`.
 
+use std::path::Path;
 use std::process::Command;
 
 /// The UUID that the kernel generates at each boot. XNU declares its own in `bsd/kern/kern_sysctl.c`.
@@ -9,6 +10,18 @@ pub fn boot_id() -> Option<String> {
     } else {
         read("/proc/sys/kernel/random/boot_id")
     }
+}
+
+/// A number that changes whenever the disk that holds `path` is mounted anew, but not with a bind mount, such as a
+/// container's. It is the inode of `/sys/fs/TYPE/DEVICE`, which ext4, XFS and F2FS create at each mount.
+pub fn mount_id(path: &Path) -> Option<u64> {
+    use rustix::fs::{major, minor, stat};
+    let device = stat(path).ok()?.st_dev;
+    let block_device =
+        std::fs::read_link(format!("/sys/dev/block/{}:{}", major(device), minor(device))).ok()?;
+    let name = block_device.file_name()?;
+    let mut types = std::fs::read_dir("/sys/fs").ok()?.flatten();
+    types.find_map(|kind| Some(stat(kind.path().join(name)).ok()?.st_ino))
 }
 
 /// The machine's host name.

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use tollgate_harness::cluster::Cluster;
+use tollgate_harness::loop_disk::LoopDisk;
 use tollgate_harness::process::Signal;
+use tollgate_harness::skip::skip;
 use tollgate_harness::{until, until_within};
 
-use super::{budget, members, node, run, serve, serve_one, wait_for_budget};
+use super::{budget, members, node, run, serve, serve_one, start, stop, wait_for_budget};
 
 /// The shortest partition timeout and its margin are 70 s. No node is removed before that.
 const EXPIRY_TIMEOUT: Duration = Duration::from_mins(3);
@@ -38,6 +40,29 @@ async fn a_lost_machine_forfeits_little_and_one_command_returns_it() {
     assert_eq!([&status["spent"], &status["left"]], [1, 999_999]);
     assert!(run(survivor, "budget return-forfeits", 0).await.contains("Nothing is forfeited"));
     assert!(run(survivor, "audit", 0).await.contains("return-forfeits"));
+}
+
+#[tokio::test]
+async fn a_killed_node_forfeits_only_if_its_disk_was_mounted_again() {
+    let disk = match LoopDisk::create() {
+        Ok(disk) => disk,
+        Err(reason) => return skip(&reason, "root on Linux and e2fsprogs, to mount a disk"),
+    };
+    let data = disk.path().join("data");
+    let manifest = budget(1_000_000);
+    for is_remounted in [false, true] {
+        let mut killed = start(&data, &manifest, &[]).await;
+        serve_one(&killed).await;
+        killed.process.signal(Signal::KILL);
+        killed.process.exited().await;
+        if is_remounted {
+            disk.remount();
+        }
+        let restarted = start(&data, &manifest, &[]).await;
+        let status = wait_for_budget(&restarted, "the recovery", |all| all["held"] == 0).await;
+        assert_eq!(status["forfeited"] != 0, is_remounted, "{status}");
+        stop(restarted).await;
+    }
 }
 
 #[tokio::test]

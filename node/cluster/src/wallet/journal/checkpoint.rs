@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use tollgate_ratelimit::journal::{JournalState, LastBatch, Opened, Writer};
 
 use super::file::{self, Draft};
-use super::{Flush, Journal, Log};
+use super::{Flush, Journal, Log, page_cache};
 use crate::sync::lock;
 
 /// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
@@ -33,6 +33,7 @@ impl Journal {
     /// the usage that is carried over; see `JournalState::resumed`. If the new file cannot be written, the journal is
     /// broken until a later checkpoint succeeds. Blocks.
     pub(in crate::wallet) fn resume(&self, opened: Opened, last: LastBatch) {
+        let opened = Opened { boot: page_cache::id(opened.boot, &self.directory), ..opened };
         self.checkpoint(|| {
             let mut file = lock(&self.file);
             let mut log = self.current_log();
@@ -77,7 +78,8 @@ impl Journal {
         let appended = lock(&self.log).switch_writer(writer, &mut frames)?;
         // The log's checksums now continue those of the new file, so the old one is unusable even if publishing fails.
         let _old_file = file.take();
-        let new_file = file.insert(draft.publish(&frames)?);
+        let record_loss = |_: &io::Error| self.may_have_lost_records.store(true, Ordering::Relaxed);
+        let new_file = file.insert(draft.publish(&frames).inspect_err(record_loss)?);
         self.number.store(new_number, Ordering::Relaxed);
         self.record_written(appended, new_file);
 
@@ -94,7 +96,7 @@ impl Journal {
         // Write the records that were appended since the switch.
         self.write();
 
-        file::sync_directory(&self.directory)?;
+        file::sync_directory(&self.directory).inspect_err(record_loss)?;
         // If the removal fails, replay uses the file with the higher number.
         file::remove_or_warn(&file::path(&self.directory, old_number));
         Ok(())

@@ -80,6 +80,14 @@ impl JournalFile {
     }
 }
 
+#[cfg(test)]
+impl JournalFile {
+    /// Makes every flush fail, as on a disk that has lost the data.
+    pub(super) fn fail_flushes(&mut self) {
+        self.descriptors = [(); 2].map(|()| Arc::new(File::create("/dev/null").unwrap()));
+    }
+}
+
 /// Makes the creation and renaming of files durable.
 pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 
 use futures_util::future::join_all;
-use tollgate_ratelimit::journal::{Intent, LastBatch, replay};
+use tollgate_ratelimit::journal::{BootId, Intent, LastBatch, replay};
 use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::{RowKey, Usage};
 use tollgate_runtime::workers::Workers;
@@ -139,4 +139,28 @@ async fn a_new_session_that_cannot_be_stored_refuses_requests_until_it_can() {
     fs::remove_dir(obstacle).unwrap();
     journal.checkpoint_if_needed();
     assert_eq!((journal.failure(), after_a_crash(&journal)), (None, (7, 2)));
+}
+
+#[tokio::test]
+async fn records_from_before_a_failed_write_are_lost_only_if_they_cannot_be_flushed() {
+    for does_flush_fail in [false, true] {
+        let (_directory, journal) = journal();
+        reserve(&journal, 1).await.unwrap();
+        journal.set_failure(&io::ErrorKind::StorageFull.into());
+        if does_flush_fail {
+            lock(&journal.file).as_mut().unwrap().fail_flushes();
+        }
+        assert_eq!(journal.flush(Flush::Periodic), Err(JournalFailed));
+        assert_eq!(journal.may_have_lost_records.load(Ordering::Relaxed), does_flush_fail);
+        assert_eq!(journal.is_flushed(), !does_flush_fail);
+    }
+}
+
+#[test]
+fn a_journal_that_names_only_the_boot_is_complete_in_that_boot() {
+    let mut bytes = Vec::new();
+    let opened = Opened { boot: BootId([7; 16]), ..Opened::default() };
+    Writer::begin(1, &mut bytes).append(&Record::Opened(opened), &mut bytes).unwrap();
+    let is_complete = |boot| page_cache::replay(&bytes, boot, &std::env::temp_dir()).unwrap().complete;
+    assert_eq!([is_complete(BootId([7; 16])), is_complete(BootId([8; 16]))], [true, false]);
 }

@@ -19,11 +19,13 @@
 
 mod checkpoint;
 mod file;
+mod page_cache;
 mod pending_write;
 mod previous;
 mod queues;
 mod write;
 
+use std::fs::File;
 use std::io;
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -79,8 +81,7 @@ pub(super) struct Journal {
     bytes: AtomicU64,
     /// Set after an error, until a checkpoint succeeds.
     is_broken: AtomicBool,
-    /// Set if a flush failed for a reason other than a full disk. Written records may then be lost without the next run
-    /// noticing.
+    /// Set if written records could not be flushed. They may then be lost without the next run noticing.
     pub(super) may_have_lost_records: AtomicBool,
     /// The message of the error that broke the journal.
     failure: Mutex<Option<String>>,
@@ -117,6 +118,7 @@ pub(super) enum Flush {
 impl Journal {
     /// Creates the journal of a new session. Blocks.
     pub(super) fn create(directory: &Path, number: u64, opened: Opened, runtime: Handle) -> io::Result<Self> {
+        let opened = Opened { boot: page_cache::id(opened.boot, directory), ..opened };
         let mut state = JournalState::default();
         let mut bytes = Vec::new();
         let mut writer = Writer::begin(number, &mut bytes);
@@ -185,24 +187,24 @@ impl Journal {
         let _shared = self.flushing.read().unwrap_or_else(PoisonError::into_inner);
         self.write();
 
-        let (records, descriptor) = {
+        let (records, was_broken, descriptor) = {
             let file = lock(&self.file);
             let file = file.as_ref().ok_or(JournalFailed)?;
-            if self.is_broken() {
-                return Err(JournalFailed);
-            }
-            (self.written.load(Ordering::Acquire), file.descriptor(kind))
+            (self.written.load(Ordering::Acquire), self.is_broken(), file.descriptor(kind))
         };
-        // Another flush may already have covered these records.
-        if self.flushed.load(Ordering::Acquire) >= records {
-            return Ok(());
+        // A broken journal is flushed too, because requests have relied on the records before the error.
+        if self.flushed.load(Ordering::Acquire) < records {
+            self.flush_written(records, kind, &descriptor)?;
         }
+        if was_broken { Err(JournalFailed) } else { Ok(()) }
+    }
 
+    /// Makes the first `records` records durable, which are written. Blocks.
+    fn flush_written(&self, records: u64, kind: Flush, descriptor: &File) -> Result<(), JournalFailed> {
         let started = Instant::now();
         if let Err(error) = self.while_flushing(kind, || descriptor.sync_data()) {
-            if error.kind() != io::ErrorKind::StorageFull {
-                self.may_have_lost_records.store(true, Ordering::Relaxed);
-            }
+            // That includes "no space left": NFS and thin volumes report it only now, and drop the data (fsync(2)).
+            self.may_have_lost_records.store(true, Ordering::Relaxed);
             self.set_failure(&error);
             return Err(JournalFailed);
         }

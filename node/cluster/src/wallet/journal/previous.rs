@@ -9,11 +9,12 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use tollgate_ratelimit::journal::{BootId, FundingSource, Replayed, replay};
+use tollgate_ratelimit::journal::{BootId, FundingSource, Replayed};
 use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::quota_state::outcome::UnfinishedSession;
 
 use super::file::remove_or_warn;
+use super::page_cache;
 
 /// The journals that earlier runs left behind.
 #[derive(Debug, Default)]
@@ -43,7 +44,7 @@ impl PreviousJournals {
             found.next_number = number + 1;
             // Flush before reporting anything from the file, so that the next run would read the same content.
             File::open(&path)?.sync_all()?;
-            match replay(&fs::read(&path)?, boot) {
+            match page_cache::replay(&fs::read(&path)?, boot, directory) {
                 Ok(replayed) => found.add(replayed, path),
                 Err(error) => {
                     let aside = path.with_extension("damaged");
