@@ -154,11 +154,11 @@ fn fill(wallet: &Arc<Wallet>, local_buckets: &[Vec<Arc<LocalBucket>>], verdict: 
 
 fn answer(batch: &Batch, verdict: Verdict) -> BatchResponse {
     let granted = if verdict == Verdict::Granted { PLENTY } else { 0 };
-    let mut slot = 0;
+    let mut index = 0;
     let items = batch.items.iter().map(|item| {
         assert!(matches!(item.target, Target::Current(_)));
-        slot += 1;
-        let lease = LeaseId { slot, generation: 1 };
+        index += 1;
+        let lease = LeaseId { index, generation: 1 };
         let window = Span::ALWAYS;
         ItemResponse::Lease(LeaseState {
             lease,

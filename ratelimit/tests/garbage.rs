@@ -11,7 +11,7 @@ use tollgate_ratelimit::quota_state::outcome::{LeaseRecord, UnfinishedSession};
 use tollgate_ratelimit::wire::{self, snapshot};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-const LEASE: LeaseId = LeaseId { slot: 1, generation: 1 };
+const LEASE: LeaseId = LeaseId { index: 1, generation: 1 };
 
 /// Marsaglia's xorshift: the same numbers in every run.
 struct Xorshift(u64);

@@ -19,8 +19,8 @@ fn opened() -> Record<'static> {
     Record::Opened(Opened { session: SessionId(3), incarnation: 9, node: NodeId(2), boot: BOOT })
 }
 
-fn lease(slot: u32) -> FundingSource {
-    FundingSource::Lease(LeaseId { slot, generation: 1 })
+fn lease(index: u32) -> FundingSource {
+    FundingSource::Lease(LeaseId { index, generation: 1 })
 }
 
 fn bucket() -> BucketName {
@@ -75,7 +75,7 @@ fn session_records() -> Vec<Record<'static>> {
         reserved(3, &[part(lease(1), 30, 0)], "a"),
         settled(2, &[part(FundingSource::Bucket(bucket()), 0, 35)], 7),
         Record::Reported { sequence: 1 },
-        Record::Leased { bucket: Cow::Owned(bucket()), lease: LeaseId { slot: 5, generation: 2 } },
+        Record::Leased { bucket: Cow::Owned(bucket()), lease: LeaseId { index: 5, generation: 2 } },
         Record::Extended {
             hold: 3,
             parts: Cow::Owned(vec![part(lease(1), 12, 0), part(lease(9), 1, 1)]),
@@ -84,7 +84,7 @@ fn session_records() -> Vec<Record<'static>> {
         },
         reserved(4, &[part(lease(6), 8, 0)], "a"),
         settled(4, &[part(lease(6), 8, 0)], 2),
-        Record::Ended { lease: LeaseId { slot: 6, generation: 1 } },
+        Record::Ended { lease: LeaseId { index: 6, generation: 1 } },
         reserved(4, &[part(lease(2), 8, 0)], "a"),
         Record::Released { hold: 4 },
         reserved(5, &[part(lease(2), 8, 0)], "a"),
@@ -121,7 +121,7 @@ fn replay_restores_written_state() {
         .into_iter()
         .map(|(place, one)| (place.clone(), one.leased, one.overrun))
         .collect();
-    let later = FundingSource::Lease(LeaseId { slot: 5, generation: 2 });
+    let later = FundingSource::Lease(LeaseId { index: 5, generation: 2 });
     assert_eq!(
         spent,
         [(lease(1), 60, 0), (lease(2), 4, 0), (later, 0, 35)],
@@ -268,7 +268,7 @@ fn frame_from_another_file_fails_checksum() {
 
 #[test]
 fn records_that_cannot_follow_are_refused_and_change_nothing() {
-    let many: Vec<_> = (0..65).map(|slot| part(lease(slot), 1, 0)).collect();
+    let many: Vec<_> = (0..65).map(|index| part(lease(index), 1, 0)).collect();
     #[rustfmt::skip]
     let cases = [
         (opened(),                                       RecordOrderError::OpenedAgain),

@@ -252,7 +252,7 @@ fn report_leases(unfinished: &UnfinishedSession, replayed: &Replayed, complete: 
 /// An item for spend that preceded the first lease. The quota state resolves the bucket name to a lease.
 fn without_lease(bucket: BucketName, spent: Spent) -> Item {
     // `item` reads only the totals, so the lease ID is a placeholder.
-    let placeholder = LeaseId { slot: 0, generation: 0 };
+    let placeholder = LeaseId { index: 0, generation: 0 };
     // Without a lease, all of the spend is overrun.
     let overrun = spent.leased.saturating_add(spent.overrun);
     let total = LeaseRecord { lease: placeholder, granted: 0, settled: 0, overrun, returned: 0 };

@@ -16,8 +16,8 @@ use crate::usage::Usage;
 const SESSION: SessionId = SessionId(3);
 const BOOT: BootId = BootId([7; 16]);
 const OTHER_BOOT: BootId = BootId([8; 16]);
-const FIRST: LeaseId = LeaseId { slot: 1, generation: 1 };
-const SECOND: LeaseId = LeaseId { slot: 2, generation: 1 };
+const FIRST: LeaseId = LeaseId { index: 1, generation: 1 };
+const SECOND: LeaseId = LeaseId { index: 2, generation: 1 };
 
 /// What happens to a session, in order.
 #[derive(Clone)]

@@ -7,6 +7,7 @@ use std::collections::btree_map::Entry::{Occupied, Vacant};
 use super::command::{Adjustment, BucketAdjustment};
 use super::limits::{MAX_ADJUSTMENT_CHANGES, MAX_ADJUSTMENTS, MAX_BUCKETS, MAX_NAME_BYTES, MAX_REASON_BYTES};
 use super::outcome::{LeaseNotification, Outcome, Rejected};
+use super::slab::BucketIndex;
 use super::{AppliedAdjustment, QuotaState};
 use crate::key::MAX_KEY_BYTES;
 use crate::time::Timestamp;
@@ -35,9 +36,9 @@ impl QuotaState {
 
         for change in &entry.buckets {
             // Validated above: the bucket exists or can be opened.
-            let Ok(slot) = self.adjusted_bucket(change) else { continue };
-            self.record_top_up(slot, entry, change);
-            self.change_balance(slot, change, notifications);
+            let Ok(bucket) = self.adjusted_bucket(change) else { continue };
+            self.record_top_up(bucket, entry, change);
+            self.change_balance(bucket, change, notifications);
         }
         for (key, change) in &entry.rows {
             self.rows.change(key, change);
@@ -50,22 +51,22 @@ impl QuotaState {
         Outcome::Done
     }
 
-    /// Credits or debits the bucket in `slot`.
+    /// Credits or debits a bucket.
     fn change_balance(
         &mut self,
-        slot: u32,
+        bucket: BucketIndex,
         change: &BucketAdjustment,
         notifications: &mut Vec<LeaseNotification>,
     ) {
         // Adding 0 brings the bucket's debt, the overrun that it has not paid for yet, up to date. That must happen
         // before the free amount changes.
-        self.add_debt(slot, 0);
-        self.buckets[slot].adjusted += change.amount;
+        self.add_debt(bucket, 0);
+        self.buckets[bucket].adjusted += change.amount;
 
         // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). An adjustment that leaves
         // the bucket full counts as a reset, which forgives that spend too.
-        if self.excess.contains_key(&slot) && self.buckets[slot].missing(self.rule_of(slot)) == 0 {
-            self.excess.remove(&slot);
+        if self.excess.contains_key(&bucket) && self.buckets[bucket].missing(self.rule_of(bucket)) == 0 {
+            self.excess.remove(&bucket);
         }
 
         // A debit can make the free amount negative, which the invariant check allows for a `lowered` budget.
@@ -76,8 +77,8 @@ impl QuotaState {
         }
 
         // Recall leases or wake denied nodes, and tell regional groups how much they can now get.
-        self.limit_changed(slot, notifications);
-        self.send_availability(slot);
+        self.limit_changed(bucket, notifications);
+        self.send_availability(bucket);
     }
 
     fn validate_adjustment(&self, entry: &Adjustment) -> Result<(), Rejected> {
@@ -109,16 +110,16 @@ impl QuotaState {
     fn validate_bucket_changes(&self, changes: &[BucketAdjustment]) -> Result<(), Rejected> {
         // By bucket and window, the sum of its earlier adjustments and of these changes.
         let mut sums: BTreeMap<_, i128> = BTreeMap::new();
-        let mut vacant_slots = MAX_BUCKETS.saturating_sub(self.buckets.len());
+        let mut room = MAX_BUCKETS.saturating_sub(self.buckets.len());
         for change in changes {
             let AdjustedBucket { window_start, adjusted } = self.validate_bucket_change(change)?;
             let sum = match sums.entry((&change.bucket, window_start)) {
                 Vacant(vacant) => {
                     if adjusted.is_none() {
-                        if vacant_slots == 0 {
+                        if room == 0 {
                             return Err(Rejected::full("buckets", MAX_BUCKETS));
                         }
-                        vacant_slots -= 1;
+                        room -= 1;
                     }
                     vacant.insert(i128::from(adjusted.unwrap_or(0)))
                 }
@@ -140,19 +141,19 @@ impl QuotaState {
         let current = self.current_window(&change.bucket)?.start;
         let start = change.window.unwrap_or(current);
         match self.find(&change.bucket, start) {
-            Some(slot) => {
-                Ok(AdjustedBucket { window_start: start, adjusted: Some(self.buckets[slot].adjusted) })
+            Some(bucket) => {
+                Ok(AdjustedBucket { window_start: start, adjusted: Some(self.buckets[bucket].adjusted) })
             }
             None if start == current => Ok(AdjustedBucket { window_start: start, adjusted: None }),
             None => Err(Rejected::invalid("buckets.window", "the start of a current or open window")),
         }
     }
 
-    /// The slot of the bucket that a change refers to. Opens the bucket if necessary.
-    fn adjusted_bucket(&mut self, change: &BucketAdjustment) -> Result<u32, Rejected> {
+    /// The bucket that a change refers to. Opens the bucket if necessary.
+    fn adjusted_bucket(&mut self, change: &BucketAdjustment) -> Result<BucketIndex, Rejected> {
         let current = self.current_window(&change.bucket)?.start;
         match self.find(&change.bucket, change.window.unwrap_or(current)) {
-            Some(slot) => Ok(slot),
+            Some(bucket) => Ok(bucket),
             None => self.current_bucket(&change.bucket),
         }
     }

@@ -16,6 +16,7 @@ use super::limits::{MAX_BATCH_ROWS, MAX_ITEMS, MAX_LEASES};
 use super::outcome::{BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, Rejected};
 use super::session::SessionStatus;
 use super::shares::ShareDemand;
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -85,28 +86,28 @@ impl QuotaState {
         item: &Item,
         notifications: &mut Vec<LeaseNotification>,
     ) -> ItemResponse {
-        let lease_slot = match self.resolve_lease(session, item) {
-            Ok(lease_slot) => lease_slot,
+        let lease = match self.resolve_lease(session, item) {
+            Ok(lease) => lease,
             Err(rejected) => return ItemResponse::Rejected(rejected),
         };
-        self.apply_totals(lease_slot, item);
+        self.apply_totals(lease, item);
         // The lease becomes a share if the item wants a share size above 0, and an ordinary lease otherwise. The demand
         // is that of one node.
-        self.set_demand(lease_slot, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
-        let bucket = self.leases[lease_slot].bucket;
+        self.set_demand(lease, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
+        let bucket = self.leases[lease].bucket;
         let response = match item.keep {
             Keep::Close => {
-                self.end_lease(lease_slot);
+                self.end_lease(lease);
                 ItemResponse::Closed
             }
             Keep::Open | Keep::Exact { .. } if item.target.wanted() > 0 => {
-                let verdict = self.grant_share(lease_slot, notifications);
-                ItemResponse::Lease(self.lease_state(lease_slot, verdict))
+                let verdict = self.grant_share(lease, notifications);
+                ItemResponse::Lease(self.lease_state(lease, verdict))
             }
-            Keep::Open => ItemResponse::Lease(self.grant(lease_slot, GrantRequest::of(item), notifications)),
+            Keep::Open => ItemResponse::Lease(self.grant(lease, GrantRequest::of(item), notifications)),
             Keep::Exact { patience_ms } => {
                 let request = GrantRequest::of(item);
-                ItemResponse::Lease(self.grant_exactly(lease_slot, request, patience_ms, notifications))
+                ItemResponse::Lease(self.grant_exactly(lease, request, patience_ms, notifications))
             }
         };
         // What the item has returned may be enough for a session that was denied earlier.
@@ -114,13 +115,13 @@ impl QuotaState {
         response
     }
 
-    /// Finds or creates the lease that an item refers to, and returns its slot. Nothing is created for an invalid item.
-    fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
-        let bucket_slot = match &item.target {
+    /// Finds or creates the lease that an item refers to. Nothing is created for an invalid item.
+    fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<LeaseIndex, Rejected> {
+        let bucket_index = match &item.target {
             Target::Lease(lease) | Target::Share { lease, .. } => {
-                let lease_slot = self.own_lease(session, *lease)?;
-                self.check_totals(lease_slot, item)?;
-                return Ok(lease_slot);
+                let lease_index = self.own_lease(session, *lease)?;
+                self.check_totals(lease_index, item)?;
+                return Ok(lease_index);
             }
             Target::Current(_) | Target::Next(_) | Target::Ahead { .. }
                 if self.leases.len() >= MAX_LEASES =>
@@ -145,22 +146,22 @@ impl QuotaState {
                 self.bucket_ahead(bucket, *start)?
             }
         };
-        self.open_lease(bucket_slot, session)
+        self.open_lease(bucket_index, session)
     }
 
-    /// The slot of a lease, if it still exists and belongs to `session`. Slots are reused, so the generation must
-    /// match.
-    fn own_lease(&self, session: SessionId, id: LeaseId) -> Result<u32, Rejected> {
-        let lease = self.leases.get(id.slot).ok_or(Rejected::UnknownLease)?;
-        if self.leases.generation(id.slot) != id.generation {
+    /// The lease with this ID, if it still exists and belongs to `session`.
+    fn own_lease(&self, session: SessionId, id: LeaseId) -> Result<LeaseIndex, Rejected> {
+        let index = LeaseIndex::from(id.index);
+        let lease = self.leases.get(index).ok_or(Rejected::UnknownLease)?;
+        if self.leases.generation(index) != id.generation {
             return Err(Rejected::UnknownLease);
         }
-        if lease.session == session { Ok(id.slot) } else { Err(Rejected::NotYours) }
+        if lease.session == session { Ok(index) } else { Err(Rejected::NotYours) }
     }
 
     /// Checks that totals only grow and do not exceed what was granted.
-    fn check_totals(&self, lease_slot: u32, item: &Item) -> Result<(), Rejected> {
-        let lease = &self.leases[lease_slot];
+    fn check_totals(&self, lease_index: LeaseIndex, item: &Item) -> Result<(), Rejected> {
+        let lease = &self.leases[lease_index];
         let refilled = item.target.refilled();
         let granted = lease.granted.saturating_add(refilled);
         if refilled > 0 && (granted > MAX_AMOUNT || !self.is_rolling(lease.bucket)) {
@@ -185,26 +186,26 @@ impl QuotaState {
 
     /// Refills the bucket up to now, and records the increase of the item's totals over the stored ones. Also marks a
     /// pending recall as answered.
-    fn apply_totals(&mut self, lease_slot: u32, item: &Item) {
-        self.mint(self.leases[lease_slot].bucket);
-        self.add_refilled(lease_slot, item.target.refilled());
-        let lease = &self.leases[lease_slot];
+    fn apply_totals(&mut self, lease_index: LeaseIndex, item: &Item) {
+        self.mint(self.leases[lease_index].bucket);
+        self.add_refilled(lease_index, item.target.refilled());
+        let lease = &self.leases[lease_index];
         let returned = item.returned - lease.returned;
         let settled = item.settled - lease.settled;
         let overrun = item.overrun.saturating_sub(lease.overrun);
         if returned > 0 {
-            self.give_back(lease_slot, returned);
+            self.give_back(lease_index, returned);
         }
         if settled > 0 {
-            self.spend(lease_slot, settled);
+            self.spend(lease_index, settled);
         }
         if overrun > 0 {
-            self.record_overrun(lease_slot, overrun);
+            self.record_overrun(lease_index, overrun);
         }
         // Mark as covered the part of the lease's overrun that the bucket can pay for now.
-        self.cover_overrun(lease_slot);
+        self.cover_overrun(lease_index);
         let now = self.now;
-        let lease = &mut self.leases[lease_slot];
+        let lease = &mut self.leases[lease_index];
         // Any item for the lease counts as the reply to a recall.
         if matches!(lease.recall, Recall::Requested(_)) {
             lease.recall = Recall::Acknowledged(now);
@@ -213,53 +214,53 @@ impl QuotaState {
 
     /// Refills ("mints") a rolling bucket up to now. Call this before recording spend, because a bucket that was full
     /// gained nothing in the meantime.
-    pub(super) fn mint(&mut self, bucket_slot: u32) {
+    pub(super) fn mint(&mut self, bucket: BucketIndex) {
         if self.group_state().is_some() {
-            return self.refill(bucket_slot); // A regional group refills by its own rules.
+            return self.refill(bucket); // A regional group refills by its own rules.
         }
-        self.mint_until(bucket_slot, self.now);
+        self.mint_until(bucket, self.now);
     }
 
     /// Refills a rolling bucket of the global quota state up to `at`.
-    pub(super) fn mint_until(&mut self, bucket_slot: u32, at: Timestamp) {
+    pub(super) fn mint_until(&mut self, bucket_index: BucketIndex, at: Timestamp) {
         // Regional groups and the holders of shares refill their own parts, which must not be refilled twice.
-        let elsewhere = self.refilled_elsewhere(bucket_slot);
-        let counted = self.counted(bucket_slot);
-        let bucket = &mut self.buckets[bucket_slot];
+        let elsewhere = self.refilled_elsewhere(bucket_index);
+        let counted = self.counted(bucket_index);
+        let bucket = &mut self.buckets[bucket_index];
         if let Some(entry) = self.budgets.get(&bucket.budget) {
             bucket.mint(entry.rule(&bucket.key), elsewhere, counted, at);
         }
     }
 
     /// The part of a bucket that is neither spent nor leased.
-    pub(super) fn free(&self, bucket_slot: u32) -> i128 {
-        let bucket = &self.buckets[bucket_slot];
+    pub(super) fn free(&self, bucket_index: BucketIndex) -> i128 {
+        let bucket = &self.buckets[bucket_index];
         self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(entry.rule(&bucket.key)))
     }
 
     /// Moves an unspent amount from a lease back to its bucket.
-    pub(super) fn give_back(&mut self, lease_slot: u32, amount: Amount) {
-        let lease = &mut self.leases[lease_slot];
+    pub(super) fn give_back(&mut self, lease_index: LeaseIndex, amount: Amount) {
+        let lease = &mut self.leases[lease_index];
         lease.returned += amount;
         let bucket = &mut self.buckets[lease.bucket];
         bucket.outstanding -= amount;
         if fault::planted(PlantedFault::ReturnedTwice) {
             bucket.adjusted += i64::try_from(amount).unwrap_or(0);
         }
-        self.uncount(lease_slot, amount);
+        self.uncount(lease_index, amount);
     }
 
     /// Moves a leased amount to spent, and counts it against the reserve of the holder's region.
-    pub(super) fn spend(&mut self, lease_slot: u32, amount: Amount) {
-        let lease = &mut self.leases[lease_slot];
+    pub(super) fn spend(&mut self, lease_index: LeaseIndex, amount: Amount) {
+        let lease = &mut self.leases[lease_index];
         lease.settled += amount;
         let bucket = &mut self.buckets[lease.bucket];
         bucket.outstanding -= amount;
         bucket.spent += amount;
-        let bucket_slot = lease.bucket;
-        self.spend_reserved(lease_slot, amount);
+        let bucket_index = lease.bucket;
+        self.spend_reserved(lease_index, amount);
         if amount > 0 {
-            self.touch_shared_session(bucket_slot);
+            self.touch_shared_session(bucket_index);
         }
     }
 }

@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::lease::NONE;
+use super::slab::LeaseIndex;
 use crate::budget::{BucketName, Budget, BudgetId, Key};
 use crate::overrides::BucketLimit;
 use crate::time::{Span, Timestamp};
@@ -36,8 +36,8 @@ pub(crate) struct Bucket {
     /// The allowed total, where it is not simply the limit: all refills of a rolling window, or in a regional quota
     /// state, what the global quota state has lent.
     pub(crate) minted: Option<Box<Minted>>,
-    /// The slot of the first lease in the bucket's linked list, or `NONE`.
-    pub(crate) first_lease: u32,
+    /// The first lease in the bucket's linked list, or `LeaseIndex::NONE`.
+    pub(crate) first_lease: LeaseIndex,
     /// The number of leases in that list.
     pub(crate) leases: u32,
     /// The number of leases whose last request was denied.
@@ -81,7 +81,7 @@ impl Bucket {
             outstanding: 0,
             adjusted: 0,
             minted,
-            first_lease: NONE,
+            first_lease: LeaseIndex::NONE,
             leases: 0,
             denied: 0,
         }

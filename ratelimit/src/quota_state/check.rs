@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::QuotaState;
 use super::bucket::Bucket;
 use super::index::BucketLookup;
+use super::slab::BucketIndex;
 use crate::budget::{BudgetId, Enforcement};
 use crate::unit::Amount;
 
@@ -22,9 +23,9 @@ impl QuotaState {
     pub fn check(&self) -> Result<(), Violation> {
         let mut buckets_per_budget: BTreeMap<_, u32> = BTreeMap::new();
         let mut leases = 0;
-        for (slot, bucket) in self.buckets.iter() {
+        for (bucket_index, bucket) in self.buckets.iter() {
             *buckets_per_budget.entry(bucket.budget).or_default() += 1;
-            leases += self.check_bucket_at(slot, bucket)?;
+            leases += self.check_bucket_at(bucket_index, bucket)?;
         }
         expect_equal("leases in buckets", leases, self.leases.len())?;
         self.check_session_leases()?;
@@ -35,18 +36,22 @@ impl QuotaState {
 
         // Both tables record debts by bucket: spend beyond leases, and spend beyond a lowered limit.
         let mut indebted = self.overruns.keys().chain(self.excess.keys());
-        if let Some(slot) = indebted.find(|slot| self.buckets.get(**slot).is_none()) {
-            return Err(Violation(format!("debt recorded for missing bucket {slot}")));
+        if let Some(bucket_index) = indebted.find(|bucket_index| self.buckets.get(**bucket_index).is_none()) {
+            return Err(Violation(format!("debt recorded for missing bucket {bucket_index}")));
         }
-        for (slot, top_ups) in &self.top_ups {
-            if self.buckets.get(*slot).is_none() || top_ups.total() <= 0 {
-                return Err(Violation(format!("bucket {slot} is missing or has no top-ups: {top_ups:?}")));
+        for (bucket_index, top_ups) in &self.top_ups {
+            if self.buckets.get(*bucket_index).is_none() || top_ups.total() <= 0 {
+                return Err(Violation(format!(
+                    "bucket {bucket_index} is missing or has no top-ups: {top_ups:?}"
+                )));
             }
         }
-        for (slot, forfeited) in &self.forfeited {
-            let spent = self.buckets.get(*slot).map_or(0, |bucket| bucket.spent);
+        for (bucket_index, forfeited) in &self.forfeited {
+            let spent = self.buckets.get(*bucket_index).map_or(0, |bucket| bucket.spent);
             if *forfeited > spent {
-                return Err(Violation(format!("bucket {slot}: forfeited {forfeited} > spent {spent}")));
+                return Err(Violation(format!(
+                    "bucket {bucket_index}: forfeited {forfeited} > spent {spent}"
+                )));
             }
         }
         Ok(())
@@ -54,11 +59,11 @@ impl QuotaState {
 
     /// Checks that each lease is indexed under its session, and that the session exists.
     fn check_session_leases(&self) -> Result<(), Violation> {
-        for (slot, lease) in self.leases.iter() {
+        for (lease_index, lease) in self.leases.iter() {
             let is_indexed =
-                self.session_leases.get(&lease.session).is_some_and(|slots| slots.contains(&slot));
+                self.session_leases.get(&lease.session).is_some_and(|leases| leases.contains(&lease_index));
             if !self.sessions.contains_key(&lease.session) || !is_indexed {
-                return Err(Violation(format!("lease {slot} is missing from its session: {lease:?}")));
+                return Err(Violation(format!("lease {lease_index} is missing from its session: {lease:?}")));
             }
         }
         expect_equal(
@@ -69,24 +74,24 @@ impl QuotaState {
     }
 
     /// Checks one bucket and returns its number of leases.
-    fn check_bucket_at(&self, slot: u32, bucket: &Bucket) -> Result<usize, Violation> {
+    fn check_bucket_at(&self, bucket_index: BucketIndex, bucket: &Bucket) -> Result<usize, Violation> {
         let lookup = BucketLookup { budget: bucket.budget, key: &bucket.key, start: bucket.window.start };
-        if self.index.find(lookup, &self.buckets) != Some(slot) {
-            return Err(Violation(format!("bucket {slot} is missing from the index")));
+        if self.index.find(lookup, &self.buckets) != Some(bucket_index) {
+            return Err(Violation(format!("bucket {bucket_index} is missing from the index")));
         }
 
         let mut outstanding = 0;
         let mut count = 0_usize;
         let mut denied = 0;
-        for (lease_slot, lease) in self.bucket_leases(bucket) {
+        for (lease_index, lease) in self.bucket_leases(bucket) {
             let used_up = lease.settled.checked_add(lease.returned);
             let exceeds_grant = used_up.is_none_or(|used_up| used_up > lease.granted);
             if exceeds_grant || lease.covered > lease.overrun {
-                return Err(Violation(format!("lease {lease_slot} has inconsistent totals: {lease:?}")));
+                return Err(Violation(format!("lease {lease_index} has inconsistent totals: {lease:?}")));
             }
-            if lease.bucket != slot {
+            if lease.bucket != bucket_index {
                 return Err(Violation(format!(
-                    "lease {lease_slot} is misfiled under bucket {slot}: {lease:?}"
+                    "lease {lease_index} is misfiled under bucket {bucket_index}: {lease:?}"
                 )));
             }
             outstanding = lease.outstanding().saturating_add(outstanding);
@@ -96,7 +101,7 @@ impl QuotaState {
             count += 1;
             // A bucket's leases are a linked list. It can be longer than the whole table only if it has a cycle.
             if count > self.leases.len() {
-                return Err(Violation(format!("the lease list of bucket {slot} has a cycle")));
+                return Err(Violation(format!("the lease list of bucket {bucket_index} has a cycle")));
             }
         }
 
@@ -105,23 +110,25 @@ impl QuotaState {
         if outstanding != bucket.outstanding {
             let stored = bucket.outstanding;
             return Err(Violation(format!(
-                "bucket {slot}: outstanding is {stored}, but its leases sum to {outstanding}"
+                "bucket {bucket_index}: outstanding is {stored}, but its leases sum to {outstanding}"
             )));
         }
-        self.check_debt(slot, bucket)?;
+        self.check_debt(bucket_index, bucket)?;
         Ok(count)
     }
 
     /// Checks that a negative free amount has a known cause.
-    fn check_debt(&self, slot: u32, bucket: &Bucket) -> Result<(), Violation> {
+    fn check_debt(&self, bucket_index: BucketIndex, bucket: &Bucket) -> Result<(), Violation> {
         let Some(entry) = self.budgets.get(&bucket.budget) else {
-            return Err(Violation(format!("bucket {slot} has no budget")));
+            return Err(Violation(format!("bucket {bucket_index} has no budget")));
         };
         // Only a lowered limit, spend beyond a lease, or a budget that is not enforced can overdraw a bucket.
         let excused = entry.lowered || entry.overran || entry.budget.enforcement == Enforcement::Shadow;
         let free = bucket.free(entry.rule(&bucket.key));
         if free < 0 && !excused {
-            return Err(Violation(format!("bucket {slot} has a negative balance of {free}: {bucket:?}")));
+            return Err(Violation(format!(
+                "bucket {bucket_index} has a negative balance of {free}: {bucket:?}"
+            )));
         }
         Ok(())
     }

@@ -3,8 +3,9 @@
 //! A *slot* is the index of a bucket or a lease in its table.
 
 use super::bucket::base_capacity;
-use super::lease::{Lease, NONE};
+use super::lease::Lease;
 use super::limits::MAX_CLOSED_WINDOWS;
+use super::slab::{BucketIndex, LeaseIndex};
 use super::{BudgetEntry, ClosedWindow, QuotaState};
 use crate::fault::{self, PlantedFault};
 use crate::time::{Span, Timestamp};
@@ -12,49 +13,49 @@ use crate::unit::Amount;
 
 impl QuotaState {
     /// Ends a lease normally and returns its balance to the bucket.
-    pub(super) fn end_lease(&mut self, lease_slot: u32) {
-        let balance = self.leases[lease_slot].outstanding();
-        self.give_back(lease_slot, balance);
-        self.remove_lease(lease_slot);
+    pub(super) fn end_lease(&mut self, lease: LeaseIndex) {
+        let balance = self.leases[lease].outstanding();
+        self.give_back(lease, balance);
+        self.remove_lease(lease);
     }
 
     /// Ends a lease whose holder will never report. Its balance counts as spent.
-    pub(super) fn forfeit(&mut self, lease_slot: u32) {
-        self.count_as_spent(lease_slot);
-        self.remove_lease(lease_slot);
+    pub(super) fn forfeit(&mut self, lease: LeaseIndex) {
+        self.count_as_spent(lease);
+        self.remove_lease(lease);
     }
 
     /// Forfeits a lease's balance, but leaves the lease open.
-    pub(super) fn count_as_spent(&mut self, lease_slot: u32) {
-        let lease = &self.leases[lease_slot];
-        let bucket_slot = lease.bucket;
+    pub(super) fn count_as_spent(&mut self, lease_index: LeaseIndex) {
+        let lease = &self.leases[lease_index];
+        let bucket = lease.bucket;
         let balance = lease.outstanding();
-        self.mint(bucket_slot);
+        self.mint(bucket);
         // The simulator plants this bug to prove that it detects it. It is never planted in production.
         if fault::planted(PlantedFault::ForfeitFreed) {
-            self.give_back(lease_slot, balance);
+            self.give_back(lease_index, balance);
         } else if balance > 0 {
-            self.spend(lease_slot, balance);
-            *self.forfeited.entry(bucket_slot).or_default() += balance;
+            self.spend(lease_index, balance);
+            *self.forfeited.entry(bucket).or_default() += balance;
         }
     }
 
     /// Removes a lease from every table that refers to it, and closes its bucket if that is over.
-    fn remove_lease(&mut self, lease_slot: u32) {
-        let Some(lease) = self.leases.remove(lease_slot) else { return };
-        if let Some(slots) = self.session_leases.get_mut(&lease.session) {
-            slots.remove(&lease_slot);
+    fn remove_lease(&mut self, lease_index: LeaseIndex) {
+        let Some(lease) = self.leases.remove(lease_index) else { return };
+        if let Some(leases) = self.session_leases.get_mut(&lease.session) {
+            leases.remove(&lease_index);
         }
-        self.regions.forget_lease(lease.session, lease_slot);
-        self.shares.forget_lease(lease_slot);
-        self.forfeits.forget_lease(lease.session, lease_slot);
-        self.forget_lease_demand(lease.session, lease_slot);
-        self.unlink_from_bucket(lease_slot, &lease);
+        self.regions.forget_lease(lease.session, lease_index);
+        self.shares.forget_lease(lease_index);
+        self.forfeits.forget_lease(lease.session, lease_index);
+        self.forget_lease_demand(lease.session, lease_index);
+        self.unlink_from_bucket(lease_index, &lease);
         self.close_if_over(lease.bucket);
     }
 
     /// Takes a removed lease out of its bucket's counters and out of the bucket's singly linked list of leases.
-    fn unlink_from_bucket(&mut self, lease_slot: u32, lease: &Lease) {
+    fn unlink_from_bucket(&mut self, lease_index: LeaseIndex, lease: &Lease) {
         let bucket = &mut self.buckets[lease.bucket];
         bucket.leases -= 1;
         let was_denied = lease.denied_need > 0;
@@ -62,30 +63,30 @@ impl QuotaState {
             bucket.denied -= 1;
         }
 
-        if bucket.first_lease == lease_slot {
+        if bucket.first_lease == lease_index {
             bucket.first_lease = lease.next;
             return;
         }
-        let mut slot = bucket.first_lease;
-        while let Some(earlier) = self.leases.get_mut(slot) {
-            if earlier.next == lease_slot {
+        let mut index = bucket.first_lease;
+        while let Some(earlier) = self.leases.get_mut(index) {
+            if earlier.next == lease_index {
                 earlier.next = lease.next;
                 return;
             }
-            slot = earlier.next;
+            index = earlier.next;
         }
     }
 
     /// Closes a bucket without leases if it is over: its window has ended, its budget is deleted, or it is equivalent
     /// to a new bucket. If the bucket will be over later, this schedules a check for that time.
-    pub(super) fn close_if_over(&mut self, slot: u32) {
+    pub(super) fn close_if_over(&mut self, bucket_index: BucketIndex) {
         if self.group_state().is_some() {
             // A regional group closes the bucket in its next report to the global quota state.
-            self.mark_changed(slot);
+            self.mark_changed(bucket_index);
             return;
         }
-        let Some(bucket) = self.buckets.get(slot) else { return };
-        let has_leases = bucket.first_lease != NONE;
+        let Some(bucket) = self.buckets.get(bucket_index) else { return };
+        let has_leases = bucket.first_lease != LeaseIndex::NONE;
         if has_leases {
             return;
         }
@@ -93,49 +94,49 @@ impl QuotaState {
 
         let is_untouched = bucket.spent == 0 && bucket.adjusted == 0;
         if entry.deleted || bucket.window.end <= self.now || is_untouched {
-            if !self.has_unpayable_debt(slot) {
-                self.close(slot);
+            if !self.has_unpayable_debt(bucket_index) {
+                self.close(bucket_index);
             }
-        } else if self.is_rolling(slot) {
-            self.close_if_full(slot);
-        } else if self.shared_session_idle_ms(slot).is_some() {
-            self.watch_shared_session(slot);
+        } else if self.is_rolling(bucket_index) {
+            self.close_if_full(bucket_index);
+        } else if self.shared_session_idle_ms(bucket_index).is_some() {
+            self.watch_shared_session(bucket_index);
         } else if let Some(idle_ms) = entry.budget.idle_ms() {
             // The bucket of an agent session closes after it has been unused for `idle_ms`.
             let check_at = self.now.plus(idle_ms).min(bucket.window.end);
-            self.schedule_check(slot, check_at);
+            self.schedule_check(bucket_index, check_at);
         }
     }
 
     /// Closes a rolling bucket that is full again, because it is then equivalent to a new one. Otherwise schedules a
     /// check for when it will be full.
-    fn close_if_full(&mut self, slot: u32) {
-        self.mint(slot);
-        let bucket = &self.buckets[slot];
-        let rule = self.rule_of(slot);
+    fn close_if_full(&mut self, bucket_index: BucketIndex) {
+        self.mint(bucket_index);
+        let bucket = &self.buckets[bucket_index];
+        let rule = self.rule_of(bucket_index);
         let missing = i128::from(base_capacity(rule)) - bucket.free(rule);
         // A negative amount means that an operator's credit remains, which a new bucket would not have.
         let Ok(missing) = Amount::try_from(missing) else { return };
         if missing == 0 {
-            self.close(slot);
+            self.close(bucket_index);
         } else {
             let full_at = bucket.available_at(rule, self.now, missing);
-            self.schedule_check(slot, full_at);
+            self.schedule_check(bucket_index, full_at);
         }
     }
 
     /// Removes a bucket, adds it to its budget's history, and carries its debt forward.
-    pub(super) fn close(&mut self, slot: u32) {
-        let debt = self.debt(slot);
-        self.cancel_check(slot);
-        self.index.remove(slot, &self.buckets);
-        self.overruns.remove(&slot);
-        self.excess.remove(&slot);
-        self.top_ups.remove(&slot);
-        self.regions.forget_bucket(slot);
-        self.shares.forget_bucket(slot);
-        let Some(bucket) = self.buckets.remove(slot) else { return };
-        let forfeited = self.forfeited.remove(&slot).unwrap_or_default();
+    pub(super) fn close(&mut self, bucket_index: BucketIndex) {
+        let debt = self.debt(bucket_index);
+        self.cancel_check(bucket_index);
+        self.index.remove(bucket_index, &self.buckets);
+        self.overruns.remove(&bucket_index);
+        self.excess.remove(&bucket_index);
+        self.top_ups.remove(&bucket_index);
+        self.regions.forget_bucket(bucket_index);
+        self.shares.forget_bucket(bucket_index);
+        let Some(bucket) = self.buckets.remove(bucket_index) else { return };
+        let forfeited = self.forfeited.remove(&bucket_index).unwrap_or_default();
         let Some(entry) = self.budgets.get_mut(&bucket.budget) else { return };
         entry.open_buckets -= 1;
         if bucket.spent == 0 && bucket.adjusted == 0 {

@@ -28,12 +28,12 @@ impl SessionId {
     pub const PENDING: Self = Self(0);
 }
 
-/// Identifies a lease by slot and generation.
+/// Identifies a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseId {
-    /// The lease's index in the quota state's table. Slots are reused.
-    pub slot: u32,
-    /// Distinguishes the lease from earlier leases in the same slot.
+    /// The lease's index in the quota state's table. Indexes are reused.
+    pub index: u32,
+    /// Distinguishes the lease from earlier leases with the same index.
     pub generation: u32,
 }
 

@@ -7,6 +7,7 @@
 use super::command::SessionId;
 use super::limits::MAX_BUDGETS;
 use super::outcome::{LeaseNotification, Outcome, Rejected};
+use super::slab::BucketIndex;
 use super::{BudgetEntry, QuotaState, Resizing};
 use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, PlantedFault};
@@ -110,9 +111,9 @@ impl QuotaState {
 
         // Bring the buckets up to date while the old limit applies. `mint` refills a rolling bucket. Adding a debt of 0
         // stores the current debt, so that overspend which the old limit has paid for does not become debt again.
-        for slot in &buckets {
-            self.mint(*slot);
-            self.add_debt(*slot, 0);
+        for bucket in &buckets {
+            self.mint(*bucket);
+            self.add_debt(*bucket, 0);
         }
 
         if let Some(entry) = self.budgets.get_mut(&id) {
@@ -123,24 +124,24 @@ impl QuotaState {
         }
 
         // Fit each bucket to its new limit.
-        for slot in buckets {
+        for bucket in buckets {
             // A deliberate bug, which only the simulator switches on.
             if raised && fault::planted(PlantedFault::RaiseGivesAll) {
-                self.buckets[slot].adjusted += i64::try_from(self.buckets[slot].outstanding).unwrap_or(0);
+                self.buckets[bucket].adjusted += i64::try_from(self.buckets[bucket].outstanding).unwrap_or(0);
             }
-            let old_override = old_overrides.get(&self.buckets[slot].key);
+            let old_override = old_overrides.get(&self.buckets[bucket].key);
             let old_limit = old_override.copied().unwrap_or(old_default);
             if self.resizing == Resizing::KeepsSpend {
                 // A rolling bucket keeps its spend, so its unspent amount changes along with its capacity. `old_rule`
                 // is reused for every bucket, and is given this bucket's old limit here.
                 old_limit.apply_to(&mut old_rule);
-                self.resize(slot, &old_rule);
+                self.resize(bucket, &old_rule);
             } else {
-                self.resize_in_format_7(slot, old_limit.capacity, old_override, overrides);
+                self.resize_in_format_7(bucket, old_limit.capacity, old_override, overrides);
             }
-            self.limit_changed(slot, notifications);
+            self.limit_changed(bucket, notifications);
             // A rolling bucket without leases closes when it is full, and that time has changed.
-            self.close_if_over(slot);
+            self.close_if_over(bucket);
         }
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
@@ -151,12 +152,12 @@ impl QuotaState {
     /// changed.
     fn resize_in_format_7(
         &mut self,
-        slot: u32,
+        bucket_index: BucketIndex,
         old_capacity: Amount,
         old_override: Option<&BucketLimit>,
         new_overrides: &Overrides,
     ) {
-        let bucket = &mut self.buckets[slot];
+        let bucket = &mut self.buckets[bucket_index];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         let rule = entry.rule(&bucket.key);
         if old_override == new_overrides.get(&bucket.key) {
@@ -167,16 +168,20 @@ impl QuotaState {
     }
 
     /// Recalls leases if the bucket is overdrawn. Otherwise notifies denied sessions that more is available.
-    pub(super) fn limit_changed(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
-        let bucket = &self.buckets[slot];
+    pub(super) fn limit_changed(
+        &mut self,
+        bucket_index: BucketIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let bucket = &self.buckets[bucket_index];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         if bucket.free(entry.rule(&bucket.key)) < 0 {
             // `None` means that no session is exempt from the recall.
-            self.recall(slot, None::<SessionId>, notifications);
+            self.recall(bucket_index, None::<SessionId>, notifications);
         } else {
             // The leases fit, but together with the regional groups' advances they may not.
-            self.recall_owed(slot);
-            self.notify_denied(slot, notifications);
+            self.recall_owed(bucket_index);
+            self.notify_denied(bucket_index, notifications);
         }
     }
 
@@ -190,9 +195,9 @@ impl QuotaState {
         if let Some(entry) = self.budgets.get_mut(&id) {
             entry.deleted = true;
         }
-        for slot in self.buckets_of(id) {
-            self.recall(slot, None, notifications);
-            self.close_if_over(slot);
+        for bucket in self.buckets_of(id) {
+            self.recall(bucket, None, notifications);
+            self.close_if_over(bucket);
         }
         self.broadcast_terms(id);
         Outcome::Done
@@ -210,24 +215,24 @@ impl QuotaState {
         if let Err(invalid) = fixed.extend(boundaries, self.now) {
             return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
-        for slot in self.buckets_of(id) {
+        for bucket in self.buckets_of(id) {
             // A bucket that was opened after the calendar ran out now learns when its window ends. An expired bucket
             // that stayed open for its debt can now pass the debt to the next window, and close.
-            self.resolve_window_end(slot);
-            self.close_if_over(slot);
+            self.resolve_window_end(bucket);
+            self.close_if_over(bucket);
         }
         self.broadcast_terms(id);
         Outcome::Done
     }
 
-    /// The slots of a budget's open buckets. Scans the buckets until it has found them all.
-    pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
+    /// A budget's open buckets. Scans the buckets until it has found them all.
+    pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<BucketIndex> {
         // Without the budget, the number of its buckets is unknown, so the scan does not stop early.
         let open = self.budgets.get(&id).map_or(usize::MAX, |entry| entry.open_buckets as usize);
         self.buckets
             .iter()
             .filter(|(_, bucket)| bucket.budget == id)
-            .map(|(slot, _)| slot)
+            .map(|(bucket_index, _)| bucket_index)
             .take(open)
             .collect()
     }

@@ -17,6 +17,7 @@ use super::QuotaState;
 use super::grant::GrantRequest;
 use super::lease::Recall;
 use super::outcome::{LeaseNotification, LeaseState, Verdict};
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::unit::{Amount, Unit};
 
 impl QuotaState {
@@ -24,12 +25,12 @@ impl QuotaState {
     /// `patience_ms`, grants it now for use at that time, because asking again would take another round trip.
     pub(super) fn grant_exactly(
         &mut self,
-        lease: u32,
+        lease: LeaseIndex,
         request: GrantRequest,
         patience_ms: u64,
         notifications: &mut Vec<LeaseNotification>,
     ) -> LeaseState {
-        let slot = self.leases[lease].bucket;
+        let bucket = self.leases[lease].bucket;
         // The grant is an ordinary one in a regional group, and if the lease still has a balance from an ordinary
         // grant.
         let can_be_exact = self.group_state().is_none() && self.leases[lease].returnable() == 0;
@@ -37,14 +38,14 @@ impl QuotaState {
         if !can_be_exact {
             return state;
         }
-        self.recall_next_advances(slot);
+        self.recall_next_advances(bucket);
 
-        let is_rolling = self.buckets[slot].minted.is_some();
+        let is_rolling = self.buckets[bucket].minted.is_some();
         if let Verdict::Exhausted { until } = state.verdict
             && is_rolling
             && until.since(self.now) <= patience_ms
         {
-            self.mint_until(slot, until); // Refill ahead of time.
+            self.mint_until(bucket, until); // Refill ahead of time.
             state = self.grant(lease, request, notifications);
         }
         if state.verdict != Verdict::Granted {
@@ -53,13 +54,13 @@ impl QuotaState {
 
         self.leases[lease].recall = Recall::Needless; // This marks the lease as exact.
         // If the bucket was refilled ahead of time, the node must not use the grant before that time.
-        let refilled_at = self.buckets[slot].minted.as_ref().map_or(self.now, |minted| minted.state.upto);
+        let refilled_at = self.buckets[bucket].minted.as_ref().map_or(self.now, |minted| minted.state.upto);
         self.lease_state(lease, Verdict::Counted { from: refilled_at.max(self.now) })
     }
 
     /// The amount in a bucket's exact leases. It counts as spent, although the nodes have not reported it yet.
-    pub(super) fn counted(&self, slot: u32) -> Amount {
-        let bucket = &self.buckets[slot];
+    pub(super) fn counted(&self, bucket_index: BucketIndex) -> Amount {
+        let bucket = &self.buckets[bucket_index];
         // Only limits on requests have exact leases, so the leases of other buckets need not be read.
         if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.budget.unit != Unit::Requests) {
             return 0;
@@ -69,7 +70,7 @@ impl QuotaState {
 
     /// Keeps a rolling bucket within its burst after a lease has returned `amount`. If the lease is exact, that amount
     /// counted as spent, so the bucket may have refilled it already.
-    pub(super) fn uncount(&mut self, lease: u32, amount: Amount) {
+    pub(super) fn uncount(&mut self, lease: LeaseIndex, amount: Amount) {
         let record = &self.leases[lease];
         let bucket = &mut self.buckets[record.bucket];
         let is_exact = record.recall == Recall::Needless;

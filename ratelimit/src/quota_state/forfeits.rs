@@ -16,6 +16,7 @@ use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, Outcome};
 use super::regions::UnconfirmedRestore;
 use super::session::SessionStatus;
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::budget::{BudgetId, Enforcement};
 use crate::time::{DAY_MS, Timestamp};
 use crate::unit::Amount;
@@ -41,8 +42,8 @@ pub(super) struct Forfeits {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct WriteOff {
     at: Timestamp,
-    /// The forfeited amount, by the slot of the lease.
-    leases: BTreeMap<u32, Amount>,
+    /// The forfeited amount, by lease.
+    leases: BTreeMap<LeaseIndex, Amount>,
 }
 
 /// An amount that was forfeited from one lease.
@@ -53,10 +54,10 @@ pub(super) struct Forfeit {
 }
 
 impl Forfeits {
-    /// Drops the reference to an ended lease, whose slot may be reused.
-    pub(super) fn forget_lease(&mut self, session: SessionId, lease_slot: u32) {
+    /// Drops the reference to an ended lease, whose index may be reused.
+    pub(super) fn forget_lease(&mut self, session: SessionId, lease: LeaseIndex) {
         if let Some(write_off) = self.written_off.get_mut(&session) {
-            write_off.leases.remove(&lease_slot);
+            write_off.leases.remove(&lease);
         }
     }
 
@@ -103,16 +104,16 @@ impl QuotaState {
                 continue;
             }
             let mut leases = BTreeMap::new();
-            for lease_slot in self.leases_of(session).collect::<Vec<_>>() {
-                let lease = &self.leases[lease_slot];
+            for lease_index in self.leases_of(session).collect::<Vec<_>>() {
+                let lease = &self.leases[lease_index];
                 let balance = lease.outstanding();
                 if self.is_rolling(lease.bucket) {
                     // A rolling bucket refills what was forfeited, so restoring the lease would count it twice.
-                    self.forfeit(lease_slot);
+                    self.forfeit(lease_index);
                 } else if balance > 0 {
-                    self.count_as_spent(lease_slot);
-                    self.report_to_global(lease_slot);
-                    leases.insert(lease_slot, balance);
+                    self.count_as_spent(lease_index);
+                    self.report_to_global(lease_index);
+                    leases.insert(lease_index, balance);
                 }
             }
             self.forfeits.written_off.insert(session, WriteOff { at: self.now, leases });
@@ -121,52 +122,52 @@ impl QuotaState {
     }
 
     /// In a regional quota state, has the next report include the lease's bucket.
-    fn report_to_global(&mut self, lease_slot: u32) {
+    fn report_to_global(&mut self, lease: LeaseIndex) {
         if self.group_state().is_some() {
-            self.mark_changed(self.leases[lease_slot].bucket);
+            self.mark_changed(self.leases[lease].bucket);
         }
     }
 
     /// Restores the leases of a session if it was written off. Call this when its node is heard from.
     pub(super) fn restore_session(&mut self, session: SessionId) {
         let Some(write_off) = self.forfeits.written_off.remove(&session) else { return };
-        for (lease_slot, amount) in write_off.leases {
+        for (lease, amount) in write_off.leases {
             let forfeit = Forfeit { amount, at: write_off.at };
             // A regional group must also undo the forfeit that it has reported. If it cannot, the forfeit stays.
             let is_regional = self.group_state().is_some();
-            if is_regional && !self.unreport_forfeit(self.leases[lease_slot].bucket, forfeit) {
+            if is_regional && !self.unreport_forfeit(self.leases[lease].bucket, forfeit) {
                 continue;
             }
-            self.restore_lease(lease_slot, forfeit);
+            self.restore_lease(lease, forfeit);
         }
     }
 
     /// Moves a forfeited amount back into its lease.
-    pub(super) fn restore_lease(&mut self, lease_slot: u32, forfeit: Forfeit) {
-        let bucket_slot = self.leases[lease_slot].bucket;
-        let budget = self.buckets[bucket_slot].budget;
-        let amount = forfeit.amount.min(self.leases[lease_slot].settled);
+    pub(super) fn restore_lease(&mut self, lease: LeaseIndex, forfeit: Forfeit) {
+        let bucket = self.leases[lease].bucket;
+        let budget = self.buckets[bucket].budget;
+        let amount = forfeit.amount.min(self.leases[lease].settled);
 
         // What an operator has returned no longer counts as spent, so it cannot be taken off the spend again.
         let was_returned = self.forfeits.returned_at.get(&budget).is_some_and(|at| *at >= forfeit.at);
-        let still_forfeited = if was_returned { 0 } else { amount.min(self.forfeited_in(bucket_slot)) };
+        let still_forfeited = if was_returned { 0 } else { amount.min(self.forfeited_in(bucket)) };
         let missing = amount - still_forfeited;
         if missing > 0 {
-            self.allow_overdraft(bucket_slot, missing);
+            self.allow_overdraft(bucket, missing);
         }
 
-        self.cancel_forfeit(bucket_slot, still_forfeited);
-        self.leases[lease_slot].settled -= amount;
-        self.buckets[bucket_slot].outstanding += amount;
+        self.cancel_forfeit(bucket, still_forfeited);
+        self.leases[lease].settled -= amount;
+        self.buckets[bucket].outstanding += amount;
     }
 
     /// Prepares a bucket for a charge of `amount` that others may have spent already. What the bucket cannot pay
     /// becomes debt.
-    fn allow_overdraft(&mut self, bucket_slot: u32, amount: Amount) {
-        let Some(entry) = self.budgets.get_mut(&self.buckets[bucket_slot].budget) else { return };
+    fn allow_overdraft(&mut self, bucket: BucketIndex, amount: Amount) {
+        let Some(entry) = self.budgets.get_mut(&self.buckets[bucket].budget) else { return };
         entry.overran = true;
         if entry.budget.enforcement != Enforcement::Shadow {
-            self.add_debt(bucket_slot, amount);
+            self.add_debt(bucket, amount);
         }
     }
 
@@ -176,39 +177,40 @@ impl QuotaState {
         budget: Option<BudgetId>,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
-        let is_selected = |slot: &u32| budget.is_none_or(|budget| self.buckets[*slot].budget == budget);
-        let slots: Vec<u32> = self.forfeited.keys().copied().filter(is_selected).collect();
-        for slot in slots {
-            let amount = self.forfeited_in(slot);
-            self.mint(slot);
+        let is_selected =
+            |bucket: &BucketIndex| budget.is_none_or(|budget| self.buckets[*bucket].budget == budget);
+        let buckets: Vec<BucketIndex> = self.forfeited.keys().copied().filter(is_selected).collect();
+        for bucket in buckets {
+            let amount = self.forfeited_in(bucket);
+            self.mint(bucket);
             // A rolling bucket may have refilled since the forfeit, and must not grow beyond its capacity.
-            let refilled = amount.saturating_sub(self.buckets[slot].missing(self.rule_of(slot)));
-            if let Some(minted) = &mut self.buckets[slot].minted {
+            let refilled = amount.saturating_sub(self.buckets[bucket].missing(self.rule_of(bucket)));
+            if let Some(minted) = &mut self.buckets[bucket].minted {
                 minted.total = minted.total.saturating_sub(refilled);
             }
-            self.cancel_forfeit(slot, amount);
-            self.forfeits.returned_at.insert(self.buckets[slot].budget, self.now);
+            self.cancel_forfeit(bucket, amount);
+            self.forfeits.returned_at.insert(self.buckets[bucket].budget, self.now);
 
-            self.send_availability(slot);
-            self.notify_all_denied(slot, notifications);
-            self.close_if_over(slot);
+            self.send_availability(bucket);
+            self.notify_all_denied(bucket, notifications);
+            self.close_if_over(bucket);
         }
         Outcome::Done
     }
 
     /// The part of a bucket's spend that was forfeited.
-    pub(super) fn forfeited_in(&self, bucket_slot: u32) -> Amount {
-        self.forfeited.get(&bucket_slot).copied().unwrap_or(0)
+    pub(super) fn forfeited_in(&self, bucket: BucketIndex) -> Amount {
+        self.forfeited.get(&bucket).copied().unwrap_or(0)
     }
 
     /// Stops counting a forfeited amount as spent.
-    fn cancel_forfeit(&mut self, bucket_slot: u32, amount: Amount) {
-        self.buckets[bucket_slot].spent -= amount;
-        let rest = self.forfeited_in(bucket_slot) - amount;
+    fn cancel_forfeit(&mut self, bucket: BucketIndex, amount: Amount) {
+        self.buckets[bucket].spent -= amount;
+        let rest = self.forfeited_in(bucket) - amount;
         if rest > 0 {
-            self.forfeited.insert(bucket_slot, rest);
+            self.forfeited.insert(bucket, rest);
         } else {
-            self.forfeited.remove(&bucket_slot);
+            self.forfeited.remove(&bucket);
         }
     }
 

@@ -16,6 +16,7 @@ use super::lease::{BucketLeases, Lease, Recall};
 use super::outcome::{LeaseNotification, LeaseState, NotificationReason, Verdict};
 use super::regions::Urgency;
 use super::session::is_superseded;
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
 
@@ -78,45 +79,45 @@ pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> A
 }
 
 impl QuotaState {
-    /// Grants what is available to the lease at `slot`, and returns the lease's state.
+    /// Grants what is available to a lease, and returns the lease's state.
     pub(super) fn grant(
         &mut self,
-        slot: u32,
+        lease_index: LeaseIndex,
         request: GrantRequest,
         notifications: &mut Vec<LeaseNotification>,
     ) -> LeaseState {
-        let lease = &self.leases[slot];
-        let bucket_slot = lease.bucket;
+        let lease = &self.leases[lease_index];
+        let bucket = lease.bucket;
         let session = lease.session;
-        let verdict = match self.decide(slot, request) {
+        let verdict = match self.decide(lease_index, request) {
             Decision::Grant(amount) => {
                 if request.need > 0 {
                     // The waiting request is served, so shares and groups no longer have to leave room for it.
-                    self.set_need(slot, 0);
+                    self.set_need(lease_index, 0);
                 }
-                self.add_grant(slot, amount);
+                self.add_grant(lease_index, amount);
                 Verdict::Granted
             }
             Decision::Deny(verdict) => {
-                self.remember_denied(slot, request.need);
-                self.watch_shared_session(bucket_slot);
+                self.remember_denied(lease_index, request.need);
+                self.watch_shared_session(bucket);
                 verdict
             }
             Decision::Recall => {
-                self.remember_denied(slot, request.need);
+                self.remember_denied(lease_index, request.need);
                 // Make shares and groups leave room for the request, so that they do not take what the recall brings.
-                self.set_need(slot, request.need);
-                self.recall(bucket_slot, Some(session), notifications);
+                self.set_need(lease_index, request.need);
+                self.recall(bucket, Some(session), notifications);
                 Verdict::Wait
             }
         };
-        self.lease_state(slot, verdict)
+        self.lease_state(lease_index, verdict)
     }
 
-    pub(super) fn lease_state(&self, slot: u32, verdict: Verdict) -> LeaseState {
-        let lease = &self.leases[slot];
+    pub(super) fn lease_state(&self, lease_index: LeaseIndex, verdict: Verdict) -> LeaseState {
+        let lease = &self.leases[lease_index];
         LeaseState {
-            lease: self.lease_id(slot),
+            lease: self.lease_id(lease_index),
             window: self.buckets[lease.bucket].window,
             granted: lease.granted,
             covered: lease.covered,
@@ -127,7 +128,7 @@ impl QuotaState {
     }
 
     /// Whether so little of a bucket is unspent that holders should report their spend promptly.
-    fn is_scarce(&self, bucket: u32) -> bool {
+    fn is_scarce(&self, bucket: BucketIndex) -> bool {
         // A group also counts what the global quota state could still lend it. If that is unknown, it assumes enough.
         let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
@@ -139,48 +140,48 @@ impl QuotaState {
         unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(entry.rule(&bucket.key)))
     }
 
-    /// Decides a request for the lease at `slot`. The decision replaces any earlier denial.
-    fn decide(&mut self, slot: u32, request: GrantRequest) -> Decision {
+    /// Decides a request for a lease. The decision replaces any earlier denial.
+    fn decide(&mut self, lease_index: LeaseIndex, request: GrantRequest) -> Decision {
         if request.want == 0 && request.need == 0 {
             return Decision::Grant(0); // Only a report: an earlier denial still stands.
         }
 
-        self.clear_denial(slot);
-        if let Some(verdict) = self.unconditional_denial(slot) {
+        self.clear_denial(lease_index);
+        if let Some(verdict) = self.unconditional_denial(lease_index) {
             return Decision::Deny(verdict);
         }
 
-        let lease = &self.leases[slot];
-        let bucket_slot = lease.bucket;
+        let lease = &self.leases[lease_index];
+        let bucket = lease.bucket;
         let session = lease.session;
         // A lease's granted total must not exceed `MAX_AMOUNT`. The holder closes such a lease when it is idle, and
         // opens another.
         let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
-        let mut holders = self.buckets[bucket_slot].leases;
+        let mut holders = self.buckets[bucket].leases;
 
-        self.mint(bucket_slot);
+        self.mint(bucket);
         if self.group_state().is_some() {
-            self.mark_used(bucket_slot);
+            self.mark_used(bucket);
             // A group counts every session as a holder, which makes grants smaller. The group has only a part of the
             // bucket, so it can less afford unused leases, and asking again within the region is cheap.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
         }
-        let granted = grant_size(request, self.grantable(bucket_slot, session).min(headroom), holders);
+        let granted = grant_size(request, self.grantable(bucket, session).min(headroom), holders);
         if granted > 0 || request.need == 0 {
             return Decision::Grant(granted);
         }
 
-        let shortfall = self.shortfall(slot, request);
+        let shortfall = self.shortfall(lease_index, request);
         if self.group_state().is_some() {
-            self.refuse_borrowed(bucket_slot, request, shortfall)
+            self.refuse_borrowed(bucket, request, shortfall)
         } else {
-            self.refuse(bucket_slot, request, shortfall)
+            self.refuse(bucket, request, shortfall)
         }
     }
 
-    /// The reason that the lease at `slot` gets nothing however much its bucket has, if there is one.
-    fn unconditional_denial(&self, slot: u32) -> Option<Verdict> {
-        let lease = &self.leases[slot];
+    /// The reason that a lease gets nothing however much its bucket has, if there is one.
+    fn unconditional_denial(&self, lease_index: LeaseIndex) -> Option<Verdict> {
+        let lease = &self.leases[lease_index];
         let bucket = &self.buckets[lease.bucket];
         if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
             // `NotKept` tells the node that the budget was deleted.
@@ -197,11 +198,11 @@ impl QuotaState {
         None
     }
 
-    /// Determines why `request` gets nothing from the bucket at `slot`, checking the most permanent reason first. A
+    /// Determines why `request` gets nothing from a bucket, checking the most permanent reason first. A
     /// regional group uses `refuse_borrowed` instead.
-    fn refuse(&self, slot: u32, request: GrantRequest, shortfall: Shortfall) -> Decision {
-        let bucket = &self.buckets[slot];
-        let rule = self.rule_of(slot);
+    fn refuse(&self, bucket_index: BucketIndex, request: GrantRequest, shortfall: Shortfall) -> Decision {
+        let bucket = &self.buckets[bucket_index];
+        let rule = self.rule_of(bucket_index);
         let Shortfall { idle, missing, silent, may_recall, is_held } = shortfall;
         let capacity = bucket.capacity(rule);
         if request.need.saturating_add(idle) > capacity {
@@ -223,7 +224,7 @@ impl QuotaState {
     }
 
     /// Finds out who holds what the lease `requester` needs, and whether it can come back.
-    fn shortfall(&self, requester: u32, request: GrantRequest) -> Shortfall {
+    fn shortfall(&self, requester: LeaseIndex, request: GrantRequest) -> Shortfall {
         let own = &self.leases[requester];
         let idle = request.idle.min(own.returnable());
         let withheld = self.withheld(own.bucket, own.session);
@@ -236,8 +237,8 @@ impl QuotaState {
         let out_of_reach = withheld.silent + withheld.reserved_unspent;
         // The most that could become available. The running requests may use less than they have reserved.
         let mut recoverable = self.free(own.bucket) - out_of_reach + i128::from(own_reserved);
-        for (slot, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
-            if slot == requester || lease.returnable() == 0 {
+        for (lease_index, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
+            if lease_index == requester || lease.returnable() == 0 {
                 continue;
             }
             if !self.is_active(lease.session) {
@@ -268,31 +269,31 @@ impl QuotaState {
         }
     }
 
-    /// Records the amount that the lease at `slot` was denied, so that the holder is notified when it becomes
+    /// Records the amount that a lease was denied, so that the holder is notified when it becomes
     /// available.
-    fn remember_denied(&mut self, slot: u32, need: Amount) {
-        let lease = &mut self.leases[slot];
+    fn remember_denied(&mut self, lease_index: LeaseIndex, need: Amount) {
+        let lease = &mut self.leases[lease_index];
         lease.denied_need = need;
         if need > 0 {
             self.buckets[lease.bucket].denied += 1;
         }
     }
 
-    /// Forgets that the lease at `slot` was denied, if it was.
-    fn clear_denial(&mut self, slot: u32) {
-        let lease = &mut self.leases[slot];
+    /// Forgets that a lease was denied, if it was.
+    fn clear_denial(&mut self, lease_index: LeaseIndex) {
+        let lease = &mut self.leases[lease_index];
         if lease.denied_need > 0 {
             lease.denied_need = 0;
             self.buckets[lease.bucket].denied -= 1;
         }
     }
 
-    /// Adds `amount` to the lease at `slot`.
-    pub(super) fn add_grant(&mut self, slot: u32, amount: Amount) {
+    /// Adds `amount` to a lease.
+    pub(super) fn add_grant(&mut self, lease_index: LeaseIndex, amount: Amount) {
         if amount == 0 {
             return;
         }
-        let lease = &mut self.leases[slot];
+        let lease = &mut self.leases[lease_index];
         lease.granted += amount;
         // A new grant may be recalled at once, even if the holder has just replied to a recall or had an exact lease.
         if matches!(lease.recall, Recall::Acknowledged(_) | Recall::Needless) {
@@ -307,7 +308,7 @@ impl QuotaState {
     /// Asks all holders of the bucket other than `except` to return what they do not need.
     pub(super) fn recall(
         &mut self,
-        bucket: u32,
+        bucket: BucketIndex,
         except: Option<SessionId>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
@@ -320,7 +321,7 @@ impl QuotaState {
         // Walk the bucket's linked list of leases.
         let mut next = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get_mut(next) {
-            let slot = next;
+            let lease_index = next;
             next = lease.next;
             let due = match lease.recall {
                 Recall::No => true,
@@ -333,7 +334,7 @@ impl QuotaState {
                 || lease.outstanding() == 0
                 || Some(lease.session) == except
                 || self.regions.is_group(lease.session)
-                || self.shares.is_share(slot)
+                || self.shares.is_share(lease_index)
             {
                 continue;
             }
@@ -341,7 +342,7 @@ impl QuotaState {
             let session = lease.session;
             notifications.push(LeaseNotification {
                 session,
-                lease: self.lease_id(slot),
+                lease: self.lease_id(lease_index),
                 reason: NotificationReason::Recalled,
             });
         }
@@ -350,7 +351,7 @@ impl QuotaState {
 
     /// Passes on an amount that may have become free in a bucket: first to waiting groups, then to shares. Then it
     /// notifies the denied sessions whose need can now be met. The bucket may have just been closed.
-    pub(super) fn notify_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
+    pub(super) fn notify_denied(&mut self, bucket: BucketIndex, notifications: &mut Vec<LeaseNotification>) {
         if self.buckets.get(bucket).is_none() {
             return;
         }
@@ -376,28 +377,32 @@ impl QuotaState {
     }
 
     /// Notifies all denied sessions to retry.
-    pub(super) fn notify_all_denied(&mut self, bucket: u32, notifications: &mut Vec<LeaseNotification>) {
+    pub(super) fn notify_all_denied(
+        &mut self,
+        bucket: BucketIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
         self.notify_changed(bucket, notifications, |_, _| true);
     }
 
     /// Tells each denied holder for which `helps` is true to ask again.
     fn notify_changed(
         &mut self,
-        bucket: u32,
+        bucket: BucketIndex,
         notifications: &mut Vec<LeaseNotification>,
         helps: impl Fn(&Self, &Lease) -> bool,
     ) {
         let mut next = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get(next) {
-            let slot = next;
+            let lease_index = next;
             next = lease.next;
             if lease.denied_need > 0 && helps(self, lease) {
                 notifications.push(LeaseNotification {
                     session: lease.session,
-                    lease: self.lease_id(slot),
+                    lease: self.lease_id(lease_index),
                     reason: NotificationReason::Changed,
                 });
-                self.leases[slot].denied_need = 0;
+                self.leases[lease_index].denied_need = 0;
                 self.buckets[bucket].denied -= 1;
             }
         }

@@ -7,7 +7,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use super::bucket::Bucket;
-use super::slab::Slab;
+use super::slab::{BucketIndex, Slab};
 use crate::budget::{BudgetId, Key};
 use crate::time::Timestamp;
 
@@ -19,10 +19,10 @@ pub(crate) struct BucketLookup<'a> {
     pub(crate) start: Timestamp,
 }
 
-/// Maps a `BucketLookup` to the bucket's slot.
+/// Maps a `BucketLookup` to the bucket's index.
 #[derive(Clone, Default)]
 pub(crate) struct Index {
-    table: HashTable<u32>,
+    table: HashTable<BucketIndex>,
     seed: u64,
 }
 
@@ -31,20 +31,24 @@ impl Index {
         Self { table: HashTable::new(), seed }
     }
 
-    pub(crate) fn find(&self, lookup: BucketLookup<'_>, buckets: &Slab<Bucket>) -> Option<u32> {
-        self.table.find(self.hash(lookup), |slot| lookup_of(&buckets[*slot]) == lookup).copied()
+    pub(crate) fn find(
+        &self,
+        lookup: BucketLookup<'_>,
+        buckets: &Slab<BucketIndex, Bucket>,
+    ) -> Option<BucketIndex> {
+        self.table.find(self.hash(lookup), |bucket| lookup_of(&buckets[*bucket]) == lookup).copied()
     }
 
-    pub(crate) fn insert(&mut self, slot: u32, buckets: &Slab<Bucket>) {
-        let hash = self.hash(lookup_of(&buckets[slot]));
+    pub(crate) fn insert(&mut self, bucket: BucketIndex, buckets: &Slab<BucketIndex, Bucket>) {
+        let hash = self.hash(lookup_of(&buckets[bucket]));
         let seed = self.seed;
-        self.table.insert_unique(hash, slot, |slot| hash_with(seed, lookup_of(&buckets[*slot])));
+        self.table.insert_unique(hash, bucket, |bucket| hash_with(seed, lookup_of(&buckets[*bucket])));
     }
 
     /// Call this before the bucket is removed from `buckets`.
-    pub(crate) fn remove(&mut self, slot: u32, buckets: &Slab<Bucket>) {
-        let hash = self.hash(lookup_of(&buckets[slot]));
-        if let Ok(entry) = self.table.find_entry(hash, |other| *other == slot) {
+    pub(crate) fn remove(&mut self, bucket: BucketIndex, buckets: &Slab<BucketIndex, Bucket>) {
+        let hash = self.hash(lookup_of(&buckets[bucket]));
+        if let Ok(entry) = self.table.find_entry(hash, |other| *other == bucket) {
             entry.remove();
         }
     }

@@ -16,6 +16,7 @@ use super::command::SessionId;
 use super::limits::{MAX_JOB_PARTS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
 use super::outcome::{LeaseNotification, Rejected};
 use super::rows::{Row, RowKey};
+use super::slab::BucketIndex;
 use super::{BudgetEntry, QuotaState};
 use crate::budget::{BucketName, Enforcement};
 use crate::time::Timestamp;
@@ -200,39 +201,39 @@ impl QuotaState {
             return Err(Rejected::full("running batches and background responses", MAX_OPEN_JOBS));
         }
 
-        let mut slots = Vec::new();
-        let opened = self.open_job_buckets(parts, &mut slots);
-        let funded = opened.and_then(|()| self.check_funds(&slots, parts, notifications));
+        let mut buckets = Vec::new();
+        let opened = self.open_job_buckets(parts, &mut buckets);
+        let funded = opened.and_then(|()| self.check_funds(&buckets, parts, notifications));
         if let Err(rejected) = funded {
             // Close the buckets that were opened in vain, unless regional groups still have to return their advances.
-            for slot in slots {
-                if self.unclaimed(slot).next().is_none() {
-                    self.close_if_over(slot);
+            for bucket_index in buckets {
+                if self.unclaimed(bucket_index).next().is_none() {
+                    self.close_if_over(bucket_index);
                 }
             }
             return Err(rejected);
         }
 
         let mut reserved = Vec::new();
-        for (slot, (bucket, amount)) in slots.into_iter().zip(parts) {
-            self.buckets[slot].spent += amount;
-            self.touch_shared_session(slot);
-            let start = self.buckets[slot].window.start;
+        for (bucket_index, (bucket, amount)) in buckets.into_iter().zip(parts) {
+            self.buckets[bucket_index].spent += amount;
+            self.touch_shared_session(bucket_index);
+            let start = self.buckets[bucket_index].window.start;
             reserved.push(JobPart { bucket: bucket.clone(), start, amount: *amount });
-            self.send_availability(slot);
-            self.close_if_over(slot);
+            self.send_availability(bucket_index);
+            self.close_if_over(bucket_index);
         }
         Ok(reserved)
     }
 
-    /// Finds or opens the bucket of each part, and adds it to `slots`. After an error, `slots` has the buckets so far.
+    /// Finds or opens the bucket of each part, and adds it to `buckets`. After an error, `buckets` has the buckets so far.
     fn open_job_buckets(
         &mut self,
         parts: &[(BucketName, Amount)],
-        slots: &mut Vec<u32>,
+        buckets: &mut Vec<BucketIndex>,
     ) -> Result<(), Rejected> {
         for (name, _) in parts {
-            slots.push(self.current_bucket(name)?);
+            buckets.push(self.current_bucket(name)?);
         }
         Ok(())
     }
@@ -240,32 +241,32 @@ impl QuotaState {
     /// Fails unless every bucket can pay. If leases hold what is missing, recalls them.
     fn check_funds(
         &mut self,
-        slots: &[u32],
+        buckets: &[BucketIndex],
         parts: &[(BucketName, Amount)],
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
         // The index and the bucket of each part that must wait for a recall.
         let mut leased = Vec::new();
-        for (part, (&slot, (name, amount))) in (0..).zip(slots.iter().zip(parts)) {
-            self.mint(slot);
+        for (part, (&bucket_index, (name, amount))) in (0..).zip(buckets.iter().zip(parts)) {
+            self.mint(bucket_index);
             let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
-            let bucket = &self.buckets[slot];
-            let withheld = self.withheld(slot, NO_SESSION);
+            let bucket = &self.buckets[bucket_index];
+            let withheld = self.withheld(bucket_index, NO_SESSION);
             // What the bucket could pay if all leases were returned. The advances of unresponsive groups and the
             // regions' reserves stay out of reach.
-            let at_best = self.free(slot) + i128::from(bucket.outstanding)
+            let at_best = self.free(bucket_index) + i128::from(bucket.outstanding)
                 - withheld.silent
                 - withheld.reserved_unspent;
             // A shadow budget never refuses. `is_leased` tells the caller that a recall may free the amount.
             if *amount > bucket.grantable(if is_shadow { i128::MAX } else { at_best }) {
                 return Err(Rejected::Unfunded { part, is_leased: false });
             }
-            if !is_shadow && *amount > self.grantable(slot, NO_SESSION) {
-                leased.push((part, slot));
+            if !is_shadow && *amount > self.grantable(bucket_index, NO_SESSION) {
+                leased.push((part, bucket_index));
             }
         }
-        for (_, slot) in &leased {
-            self.recall(*slot, None, notifications);
+        for (_, bucket_index) in &leased {
+            self.recall(*bucket_index, None, notifications);
         }
         match leased.first() {
             Some(&(part, _)) => Err(Rejected::Unfunded { part, is_leased: true }),
@@ -281,9 +282,9 @@ impl QuotaState {
         at: Timestamp,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let slot = self.find(&part.bucket, part.start);
+        let bucket = self.find(&part.bucket, part.start);
         let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
-        let Some(slot) = slot else {
+        let Some(bucket) = bucket else {
             // The bucket has closed, so correct the budget's history. A rolling bucket needs no refund, because it
             // closed when it was full again.
             if !matches!(entry.budget.window, Window::Rolling(_)) {
@@ -297,22 +298,22 @@ impl QuotaState {
             // beyond its capacity.
             let limit = entry.rule(&part.bucket.key).limit;
             let refilled = rolling.mint(limit, &mut Minted { upto: at, remainder: 0 }, self.now, unused);
-            self.mint(slot);
-            (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
+            self.mint(bucket);
+            (unused - refilled).min(self.buckets[bucket].missing(self.rule_of(bucket)))
         } else {
-            self.refund_if_reopened(slot, part, unused);
+            self.refund_if_reopened(bucket, part, unused);
             unused
         };
-        self.buckets[slot].spent -= refund.min(self.refundable(slot));
-        self.send_availability(slot);
-        self.notify_all_denied(slot, notifications);
-        self.close_if_over(slot);
+        self.buckets[bucket].spent -= refund.min(self.refundable(bucket));
+        self.send_availability(bucket);
+        self.notify_all_denied(bucket, notifications);
+        self.close_if_over(bucket);
     }
 
     /// Refunds to the window's closed total the part of `unused` that exceeds the open bucket's spend. There is such a
     /// part if the bucket was closed and reopened; see [`LateRefunds`].
-    fn refund_if_reopened(&mut self, slot: u32, part: &JobPart, unused: Amount) {
-        let beyond_bucket = unused.saturating_sub(self.refundable(slot));
+    fn refund_if_reopened(&mut self, bucket: BucketIndex, part: &JobPart, unused: Amount) {
+        let beyond_bucket = unused.saturating_sub(self.refundable(bucket));
         if self.late_refunds == LateRefunds::Recorded
             && let Some(entry) = self.budgets.get_mut(&part.bucket.budget)
         {
@@ -321,8 +322,8 @@ impl QuotaState {
     }
 
     /// A bucket's spend without its forfeits, which are never refunded.
-    fn refundable(&self, slot: u32) -> Amount {
-        self.buckets[slot].spent - self.forfeited_in(slot)
+    fn refundable(&self, bucket: BucketIndex) -> Amount {
+        self.buckets[bucket].spent - self.forfeited_in(bucket)
     }
 
     /// Charges what a job cost beyond its reservation, as a debt if necessary.
@@ -330,17 +331,17 @@ impl QuotaState {
         if excess == 0 {
             return;
         }
-        let slot = self.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
-        let Some(slot) = slot else { return };
+        let bucket = self.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
+        let Some(bucket) = bucket else { return };
         let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
 
         entry.overran = true;
         let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
-        let excess = excess.min(MAX_AMOUNT.saturating_sub(self.buckets[slot].spent));
-        self.mint(slot);
-        self.add_debt(slot, if is_shadow { 0 } else { excess });
-        self.buckets[slot].spent += excess;
-        self.limit_changed(slot, notifications);
-        self.close_if_over(slot);
+        let excess = excess.min(MAX_AMOUNT.saturating_sub(self.buckets[bucket].spent));
+        self.mint(bucket);
+        self.add_debt(bucket, if is_shadow { 0 } else { excess });
+        self.buckets[bucket].spent += excess;
+        self.limit_changed(bucket, notifications);
+        self.close_if_over(bucket);
     }
 }

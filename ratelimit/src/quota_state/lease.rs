@@ -6,18 +6,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::command::SessionId;
-use super::slab::Slab;
+use super::slab::{BucketIndex, LeaseIndex, Slab};
 use crate::time::Timestamp;
 use crate::unit::Amount;
-
-/// Marks the end of a bucket's lease list.
-pub(crate) const NONE: u32 = u32::MAX;
 
 /// The quota state's record of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
-    /// The slot of the lease's bucket.
-    pub(crate) bucket: u32,
+    pub(crate) bucket: BucketIndex,
     pub(crate) session: SessionId,
     pub(crate) granted: Amount,
     pub(crate) settled: Amount,
@@ -30,7 +26,7 @@ pub(crate) struct Lease {
     pub(crate) denied_need: Amount,
     pub(crate) recall: Recall,
     /// The next lease of the same bucket.
-    pub(crate) next: u32,
+    pub(crate) next: LeaseIndex,
 }
 
 /// Whether the lease was recalled, that is, whether its holder was asked to return what it does not need.
@@ -47,7 +43,7 @@ pub(crate) enum Recall {
 }
 
 impl Lease {
-    pub(crate) const fn new(bucket: u32, session: SessionId, next: u32) -> Self {
+    pub(crate) const fn new(bucket: BucketIndex, session: SessionId, next: LeaseIndex) -> Self {
         Self {
             bucket,
             session,
@@ -75,18 +71,18 @@ impl Lease {
 
 /// Iterates over the leases of one bucket, newest first.
 pub(crate) struct BucketLeases<'a> {
-    pub(crate) leases: &'a Slab<Lease>,
-    /// The slot of the next lease to return, or `NONE` at the end.
-    pub(crate) at: u32,
+    pub(crate) leases: &'a Slab<LeaseIndex, Lease>,
+    /// The next lease to return, or `LeaseIndex::NONE` at the end.
+    pub(crate) at: LeaseIndex,
 }
 
 impl<'a> Iterator for BucketLeases<'a> {
-    type Item = (u32, &'a Lease);
+    type Item = (LeaseIndex, &'a Lease);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let slot = self.at;
-        let lease = self.leases.get(slot)?;
+        let lease_index = self.at;
+        let lease = self.leases.get(lease_index)?;
         self.at = lease.next;
-        Some((slot, lease))
+        Some((lease_index, lease))
     }
 }

@@ -74,7 +74,7 @@ use self::resize::Excess;
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::shares::Shares;
-use self::slab::Slab;
+use self::slab::{BucketIndex, LeaseIndex, Slab};
 use self::timeline::Timeline;
 use crate::budget::{Budget, BudgetId, Key};
 use crate::time::{Span, Timestamp};
@@ -98,18 +98,18 @@ pub struct QuotaState {
     names: BTreeMap<String, BudgetId>,
     /// The highest budget ID issued so far. The next budget gets this plus 1.
     next_budget: u32,
-    buckets: Slab<Bucket>,
-    leases: Slab<Lease>,
+    buckets: Slab<BucketIndex, Bucket>,
+    leases: Slab<LeaseIndex, Lease>,
     /// By bucket, the part of `spent` that closed sessions forfeited.
-    forfeited: BTreeMap<u32, Amount>,
+    forfeited: BTreeMap<BucketIndex, Amount>,
     /// What is needed to undo forfeits.
     forfeits: Forfeits,
     /// By bucket, the spend beyond leases. It is a debt to the extent that the bucket cannot pay for it. See `debt`.
-    overruns: BTreeMap<u32, Amount>,
+    overruns: BTreeMap<BucketIndex, Amount>,
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
-    excess: BTreeMap<u32, Excess>,
+    excess: BTreeMap<BucketIndex, Excess>,
     /// By bucket, the top-ups that were not taken back.
-    top_ups: BTreeMap<u32, TopUps>,
+    top_ups: BTreeMap<BucketIndex, TopUps>,
     /// This and the next five fields select behavior that depends on the cluster's data format.
     resizing: Resizing,
     late_refunds: jobs::LateRefunds,
@@ -141,9 +141,9 @@ pub struct QuotaState {
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
     /// The leases of each session. Derived from `leases`.
-    session_leases: BTreeMap<SessionId, BTreeSet<u32>>,
+    session_leases: BTreeMap<SessionId, BTreeSet<LeaseIndex>>,
     /// The buckets to check, by due time. Derived from `buckets`.
-    due: BTreeMap<Timestamp, BTreeSet<u32>>,
+    due: BTreeMap<Timestamp, BTreeSet<BucketIndex>>,
     /// Derived from `buckets`.
     index: Index,
 }
@@ -267,7 +267,7 @@ impl QuotaState {
     /// Returns all leases to their buckets, and removes all sessions and regional groups. This is only correct for a
     /// copy of the quota state that starts a new cluster, whose nodes hold nothing.
     pub fn release_all(&mut self) {
-        for lease in self.leases.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+        for lease in self.leases.indexes() {
             self.end_lease(lease);
         }
         self.remove_all_groups();

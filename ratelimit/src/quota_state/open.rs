@@ -21,6 +21,7 @@ use super::index::BucketLookup;
 use super::lease::Lease;
 use super::limits::{MAX_BUCKETS, MAX_LEASES};
 use super::outcome::Rejected;
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::budget::BucketName;
 use crate::fault::{self, PlantedFault};
 use crate::key::MAX_KEY_BYTES;
@@ -33,7 +34,7 @@ const MAX_AHEAD_MS: u64 = 10_000;
 
 impl QuotaState {
     /// Finds or opens the named bucket in the current window.
-    pub(super) fn current_bucket(&mut self, name: &BucketName) -> Result<u32, Rejected> {
+    pub(super) fn current_bucket(&mut self, name: &BucketName) -> Result<BucketIndex, Rejected> {
         let window = self.current_window(name)?;
         self.bucket_in(name, window)
     }
@@ -42,7 +43,7 @@ impl QuotaState {
     ///
     /// Unlike `current_bucket`, this succeeds if the calendar has run out. It then uses a provisional window that
     /// starts at the last boundary and ends at `Timestamp::NEVER`, until `resolve_window_end` sets the real end.
-    pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<u32, Rejected> {
+    pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<BucketIndex, Rejected> {
         let window = match self.current_window(name) {
             Ok(window) => window,
             Err(Rejected::NoWindow) => {
@@ -55,20 +56,20 @@ impl QuotaState {
     }
 
     /// Replaces a bucket's provisional window (see `bucket_to_charge`) with the real one, if the calendar now has it.
-    pub(super) fn resolve_window_end(&mut self, slot: u32) {
-        let bucket = &self.buckets[slot];
+    pub(super) fn resolve_window_end(&mut self, bucket_index: BucketIndex) {
+        let bucket = &self.buckets[bucket_index];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         let is_open_ended = bucket.window.end == Timestamp::NEVER;
         if let Some(window) = entry.budget.window.span_at(bucket.window.start)
             && is_open_ended
         {
-            self.buckets[slot].window = window;
-            self.schedule_check(slot, window.end);
+            self.buckets[bucket_index].window = window;
+            self.schedule_check(bucket_index, window.end);
         }
     }
 
     /// Finds or opens the named bucket in the next window. Only allowed shortly before that window starts.
-    pub(super) fn next_bucket(&mut self, name: &BucketName) -> Result<u32, Rejected> {
+    pub(super) fn next_bucket(&mut self, name: &BucketName) -> Result<BucketIndex, Rejected> {
         let current = self.current_window(name)?;
         let length = current.end.since(current.start);
         let next = self.budgets[&name.budget].budget.window.span_after(current).ok_or(Rejected::NoWindow)?;
@@ -80,7 +81,11 @@ impl QuotaState {
     }
 
     /// Finds or opens the named bucket in the window that begins at `start`, which must be current or begin soon.
-    pub(super) fn bucket_ahead(&mut self, name: &BucketName, start: Timestamp) -> Result<u32, Rejected> {
+    pub(super) fn bucket_ahead(
+        &mut self,
+        name: &BucketName,
+        start: Timestamp,
+    ) -> Result<BucketIndex, Rejected> {
         // Only the error is used. It makes sure that the budget exists.
         self.current_window(name)?;
         let window = self.budgets[&name.budget].budget.window.span_at(start);
@@ -109,14 +114,14 @@ impl QuotaState {
     }
 
     /// The open bucket with this name whose window begins at `start`.
-    pub(super) fn find(&self, name: &BucketName, start: Timestamp) -> Option<u32> {
+    pub(super) fn find(&self, name: &BucketName, start: Timestamp) -> Option<BucketIndex> {
         self.index.find(BucketLookup { budget: name.budget, key: &name.key, start }, &self.buckets)
     }
 
     /// Finds or opens the named bucket in `window`.
-    fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<u32, Rejected> {
-        if let Some(slot) = self.find(name, window.start) {
-            return Ok(slot);
+    fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<BucketIndex, Rejected> {
+        if let Some(bucket) = self.find(name, window.start) {
+            return Ok(bucket);
         }
         if name.key.0.len() > MAX_KEY_BYTES {
             return Err(Rejected::invalid("key", format!("at most {MAX_KEY_BYTES} bytes")));
@@ -127,32 +132,36 @@ impl QuotaState {
         self.open_bucket(name, window).ok_or_else(|| Rejected::full("buckets", MAX_BUCKETS))
     }
 
-    /// Opens a bucket and returns its slot. Returns `None` if the budget is unknown or no slot is left.
-    pub(super) fn open_bucket(&mut self, name: &BucketName, window: Span) -> Option<u32> {
+    /// Opens a bucket. Returns `None` if the budget is unknown or the table is full.
+    pub(super) fn open_bucket(&mut self, name: &BucketName, window: Span) -> Option<BucketIndex> {
         let entry = self.budgets.get_mut(&name.budget)?;
         let bucket = Bucket::new(name.budget, entry.rule(&name.key), name.key.clone(), window, self.now);
-        let slot = self.buckets.insert(bucket)?;
+        let bucket_index = self.buckets.insert(bucket)?;
         entry.open_buckets += 1;
         // The bucket may close at the end of its window or, in a budget per agent session, once it has been idle.
         let idle_at = entry.budget.idle_ms().map_or(Timestamp::NEVER, |idle_ms| self.now.plus(idle_ms));
-        self.index.insert(slot, &self.buckets);
-        self.schedule_check(slot, window.end.min(idle_at));
+        self.index.insert(bucket_index, &self.buckets);
+        self.schedule_check(bucket_index, window.end.min(idle_at));
         // In a regional group, a new bucket starts with the group's advance.
-        self.take_advance(slot);
-        Some(slot)
+        self.take_advance(bucket_index);
+        Some(bucket_index)
     }
 
-    /// Opens a new lease on a bucket, and returns the lease's slot. A session only requests a lease by bucket name if
+    /// Opens a new lease on a bucket. A session only requests a lease by bucket name if
     /// it has no active lease on that bucket. It may still have an older lease there, which stays open until its
     /// running requests have settled.
-    pub(super) fn open_lease(&mut self, bucket_slot: u32, session: SessionId) -> Result<u32, Rejected> {
+    pub(super) fn open_lease(
+        &mut self,
+        bucket_index: BucketIndex,
+        session: SessionId,
+    ) -> Result<LeaseIndex, Rejected> {
         // The new lease becomes the head of the bucket's linked list.
-        let lease = Lease::new(bucket_slot, session, self.buckets[bucket_slot].first_lease);
-        let lease_slot = self.leases.insert(lease).ok_or_else(|| Rejected::full("leases", MAX_LEASES))?;
-        let bucket = &mut self.buckets[bucket_slot];
-        bucket.first_lease = lease_slot;
+        let lease = Lease::new(bucket_index, session, self.buckets[bucket_index].first_lease);
+        let lease_index = self.leases.insert(lease).ok_or_else(|| Rejected::full("leases", MAX_LEASES))?;
+        let bucket = &mut self.buckets[bucket_index];
+        bucket.first_lease = lease_index;
         bucket.leases += 1;
-        self.session_leases.entry(session).or_default().insert(lease_slot);
-        Ok(lease_slot)
+        self.session_leases.entry(session).or_default().insert(lease_index);
+        Ok(lease_index)
     }
 }

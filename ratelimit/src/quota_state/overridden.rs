@@ -3,6 +3,7 @@
 //! Each override is stored as a copy of the budget with that limit, called the bucket's *rule*. Code that works on a
 //! bucket takes its rule, and so treats buckets with and without an override alike.
 
+use super::slab::BucketIndex;
 use super::{BudgetEntry, QuotaState};
 use crate::budget::{BucketName, Budget, BudgetId, Key};
 use crate::overrides::{BucketLimit, Overrides};
@@ -20,9 +21,9 @@ impl QuotaState {
         self.budgets.get(&budget).map(BudgetEntry::overrides).unwrap_or_default()
     }
 
-    /// The budget of the bucket in `slot`, with that bucket's override applied. See [`BudgetEntry::rule`].
-    pub(super) fn rule_of(&self, slot: u32) -> &Budget {
-        let bucket = &self.buckets[slot];
+    /// The budget of a bucket, with that bucket's override applied. See [`BudgetEntry::rule`].
+    pub(super) fn rule_of(&self, bucket_index: BucketIndex) -> &Budget {
+        let bucket = &self.buckets[bucket_index];
         self.budgets[&bucket.budget].rule(&bucket.key)
     }
 }

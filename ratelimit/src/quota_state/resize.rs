@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
 use super::bucket::base_capacity;
+use super::slab::BucketIndex;
 use crate::budget::Budget;
 use crate::time::Timestamp;
 use crate::unit::Amount;
@@ -44,9 +45,9 @@ impl QuotaState {
     }
 
     /// Adapts a bucket that is refilled up to now to its new rule. `old` is the rule that it had.
-    pub(super) fn resize(&mut self, slot: u32, old: &Budget) {
+    pub(super) fn resize(&mut self, bucket_index: BucketIndex, old: &Budget) {
         let now = self.now;
-        let bucket = &mut self.buckets[slot];
+        let bucket = &mut self.buckets[bucket_index];
         if bucket.minted.is_none() {
             return; // Only a rolling bucket has a capacity.
         }
@@ -58,7 +59,7 @@ impl QuotaState {
             return;
         }
 
-        let earlier = self.excess.remove(&slot).unwrap_or_default();
+        let earlier = self.excess.remove(&bucket_index).unwrap_or_default();
         let carried = earlier.amount_at(now);
         let excess = if capacity > old_capacity {
             // The added capacity pays for the excess first.
@@ -76,7 +77,7 @@ impl QuotaState {
         };
 
         if excess.amount > 0 {
-            self.excess.insert(slot, excess);
+            self.excess.insert(bucket_index, excess);
         }
     }
 }

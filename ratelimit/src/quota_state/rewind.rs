@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::command::Command;
 use super::lease::Recall;
 use super::outcome::{Outcome, Rejected};
+use super::slab::{BucketIndex, LeaseIndex};
 use super::timeline::SkippedBucket;
 use super::{ClosedWindow, QuotaState};
 use crate::budget::BucketName;
@@ -90,18 +91,19 @@ impl QuotaState {
     /// Removes the buckets whose windows begin after `at`, and returns their totals.
     fn take_future_buckets(&mut self, at: Timestamp) -> Vec<(BucketName, ClosedWindow)> {
         let future = self.buckets.iter().filter(|(_, bucket)| bucket.window.start > at);
-        let slots: Vec<u32> = future.map(|(slot, _)| slot).collect();
+        let buckets: Vec<BucketIndex> = future.map(|(bucket_index, _)| bucket_index).collect();
         let mut taken = Vec::new();
-        for slot in slots {
-            let leases: Vec<u32> = self.bucket_leases(&self.buckets[slot]).map(|(lease, _)| lease).collect();
+        for bucket_index in buckets {
+            let leases: Vec<LeaseIndex> =
+                self.bucket_leases(&self.buckets[bucket_index]).map(|(lease, _)| lease).collect();
             for lease in &leases {
                 self.count_as_spent(*lease);
             }
 
-            let forfeited = self.forfeited.remove(&slot).unwrap_or(0);
-            self.overruns.remove(&slot);
-            self.top_ups.remove(&slot);
-            let bucket = &mut self.buckets[slot];
+            let forfeited = self.forfeited.remove(&bucket_index).unwrap_or(0);
+            self.overruns.remove(&bucket_index);
+            self.top_ups.remove(&bucket_index);
+            let bucket = &mut self.buckets[bucket_index];
             let spent = std::mem::take(&mut bucket.spent);
             let adjusted = std::mem::take(&mut bucket.adjusted);
             taken.push((
@@ -113,22 +115,20 @@ impl QuotaState {
             for lease in leases {
                 self.end_lease(lease);
             }
-            self.close_if_over(slot);
+            self.close_if_over(bucket_index);
         }
         taken
     }
 
     /// Moves cluster time back, together with the times that are measured against it.
     fn move_times_back(&mut self, by_ms: u64) {
-        let bucket_slots: Vec<u32> = self.buckets.iter().map(|(slot, _)| slot).collect();
-        for slot in bucket_slots {
-            if let Some(minted) = &mut self.buckets[slot].minted {
+        for bucket in self.buckets.indexes() {
+            if let Some(minted) = &mut self.buckets[bucket].minted {
                 minted.state.upto = minted.state.upto.minus(by_ms);
             }
         }
-        let lease_slots: Vec<u32> = self.leases.iter().map(|(slot, _)| slot).collect();
-        for slot in lease_slots {
-            if let Recall::Requested(at) | Recall::Acknowledged(at) = &mut self.leases[slot].recall {
+        for lease in self.leases.indexes() {
+            if let Recall::Requested(at) | Recall::Acknowledged(at) = &mut self.leases[lease].recall {
                 *at = at.minus(by_ms);
             }
         }
@@ -173,14 +173,14 @@ impl QuotaState {
 
     /// Adds `totals` to the named bucket in the current window. Does nothing if the budget has been deleted.
     fn charge_current_window(&mut self, name: &BucketName, totals: &ClosedWindow) {
-        let Ok(slot) = self.current_bucket(name) else { return };
+        let Ok(bucket_index) = self.current_bucket(name) else { return };
         let max_adjusted = MAX_AMOUNT.cast_signed();
-        let bucket = &mut self.buckets[slot];
+        let bucket = &mut self.buckets[bucket_index];
         let spent = totals.spent.min(MAX_AMOUNT.saturating_sub(bucket.spent));
         bucket.spent += spent;
         bucket.adjusted = bucket.adjusted.saturating_add(totals.adjusted).clamp(-max_adjusted, max_adjusted);
         if totals.forfeited > 0 {
-            *self.forfeited.entry(slot).or_default() += totals.forfeited.min(spent);
+            *self.forfeited.entry(bucket_index).or_default() += totals.forfeited.min(spent);
         }
         // The spend of two windows may exceed the limit. It was allowed at the time, so it is not a debt. `lowered`
         // tells the invariant check to accept the overdraft.
@@ -191,10 +191,9 @@ impl QuotaState {
 
     /// Schedules each bucket's next check for the new time.
     fn reschedule_checks(&mut self) {
-        let slots: Vec<u32> = self.buckets.iter().map(|(slot, _)| slot).collect();
-        for slot in slots {
-            self.schedule_check(slot, self.buckets[slot].window.end);
-            self.close_if_over(slot);
+        for bucket in self.buckets.indexes() {
+            self.schedule_check(bucket, self.buckets[bucket].window.end);
+            self.close_if_over(bucket);
         }
     }
 }

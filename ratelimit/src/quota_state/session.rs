@@ -15,6 +15,7 @@ use super::command::{LeaseId, NodeId, SessionId};
 use super::limits::{MAX_NODES, MAX_SESSIONS};
 use super::outcome::{BatchResponse, LeaseRecord, Outcome, Rejected, UnfinishedSession};
 use super::regions::GroupState;
+use super::slab::LeaseIndex;
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::window::Refill;
@@ -162,15 +163,15 @@ impl QuotaState {
                 session: *id,
                 incarnation: session.incarnation,
                 last_sequence: session.last_sequence,
-                leases: self.leases_of(*id).map(|slot| self.lease_record(slot)).collect(),
+                leases: self.leases_of(*id).map(|lease| self.lease_record(lease)).collect(),
             })
             .collect()
     }
 
-    pub(super) fn lease_record(&self, slot: u32) -> LeaseRecord {
-        let lease = &self.leases[slot];
+    pub(super) fn lease_record(&self, lease_index: LeaseIndex) -> LeaseRecord {
+        let lease = &self.leases[lease_index];
         LeaseRecord {
-            lease: self.lease_id(slot),
+            lease: self.lease_id(lease_index),
             granted: lease.granted,
             settled: lease.settled,
             overrun: lease.overrun,
@@ -178,12 +179,12 @@ impl QuotaState {
         }
     }
 
-    pub(super) fn lease_id(&self, slot: u32) -> LeaseId {
-        LeaseId { slot, generation: self.leases.generation(slot) }
+    pub(super) fn lease_id(&self, lease: LeaseIndex) -> LeaseId {
+        LeaseId { index: lease.into(), generation: self.leases.generation(lease) }
     }
 
-    /// The slots of a session's leases.
-    pub(super) fn leases_of(&self, session: SessionId) -> impl Iterator<Item = u32> {
+    /// The leases of a session's leases.
+    pub(super) fn leases_of(&self, session: SessionId) -> impl Iterator<Item = LeaseIndex> {
         self.session_leases.get(&session).into_iter().flatten().copied()
     }
 
@@ -203,9 +204,9 @@ impl QuotaState {
     }
 
     fn forfeit_all(&mut self, session: SessionId) {
-        let leases: Vec<u32> = self.leases_of(session).collect();
-        for slot in leases {
-            self.forfeit(slot);
+        let leases: Vec<LeaseIndex> = self.leases_of(session).collect();
+        for lease in leases {
+            self.forfeit(lease);
         }
         self.session_leases.remove(&session);
         self.forfeits.forget_session(session);
@@ -243,13 +244,13 @@ impl QuotaState {
     /// of its capacity until the node is forgotten. Forfeiting them is safe, because a node that returns drops them
     /// before it spends anything.
     fn forfeit_rolling(&mut self, session: SessionId) {
-        let fills_quickly = |slot: &u32| {
-            let refill = self.refill_of(self.leases[*slot].bucket);
+        let fills_quickly = |lease: &LeaseIndex| {
+            let refill = self.refill_of(self.leases[*lease].bucket);
             matches!(refill, Refill::Rolling { fill_ms, .. } if fill_ms <= MAX_FORFEITED_FILL_MS)
         };
-        let slots: Vec<u32> = self.leases_of(session).filter(fills_quickly).collect();
-        for slot in slots {
-            self.forfeit(slot);
+        let leases: Vec<LeaseIndex> = self.leases_of(session).filter(fills_quickly).collect();
+        for lease in leases {
+            self.forfeit(lease);
         }
     }
 
@@ -272,10 +273,10 @@ impl QuotaState {
                 self.forfeit_rolling(id);
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {
-                let leases: Vec<u32> = self.leases_of(id).collect();
-                for slot in leases {
-                    let outstanding = self.leases[slot].outstanding();
-                    self.give_back(slot, outstanding);
+                let leases: Vec<LeaseIndex> = self.leases_of(id).collect();
+                for lease in leases {
+                    let outstanding = self.leases[lease].outstanding();
+                    self.give_back(lease, outstanding);
                 }
             }
         }

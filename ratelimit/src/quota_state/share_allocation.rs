@@ -13,6 +13,7 @@ use super::QuotaState;
 use super::bucket::base_capacity;
 use super::share_sizes::{Claim, divide_fairly, divide_margins_last};
 use super::shares::{Share, ShareDemand};
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 use crate::window::{Refill, SECOND_MS, are_shares_scarce};
@@ -22,17 +23,17 @@ use crate::window::{Refill, SECOND_MS, are_shares_scarce};
 struct Claimant {
     demand: ShareDemand,
     /// `None` if the holder has not asked for this window yet, but is expected to.
-    lease: Option<u32>,
+    lease: Option<LeaseIndex>,
 }
 
 impl QuotaState {
     /// Divides a bucket among the holders of its shares, and returns each lease with its share.
-    pub(super) fn allocate(&self, slot: u32) -> Vec<(u32, Share)> {
-        let claimants = self.claimants(slot);
-        let need = self.total_need(slot);
+    pub(super) fn allocate(&self, bucket: BucketIndex) -> Vec<(LeaseIndex, Share)> {
+        let claimants = self.claimants(bucket);
+        let need = self.total_need(bucket);
         // What is withheld from a holder depends on its region. One holder stands in for all of them.
         let Some(any_lease) = claimants.iter().find_map(|claimant| claimant.lease) else { return Vec::new() };
-        let pool = self.pool(slot, any_lease);
+        let pool = self.pool(bucket, any_lease);
 
         let claim = |claimant: &Claimant| Claim {
             demand: claimant.demand,
@@ -40,7 +41,7 @@ impl QuotaState {
         };
         let claims: Vec<Claim> = claimants.iter().map(claim).collect();
         let available = pool.saturating_sub(need);
-        let sizes = self.divide(slot, available, &claims);
+        let sizes = self.divide(bucket, available, &claims);
 
         // Half of what nobody wants is spread evenly. The other half stays free for ordinary leases and new shares.
         let unwanted = available - sizes.iter().sum::<Amount>();
@@ -55,7 +56,7 @@ impl QuotaState {
             already_held += claim.held;
         }
         let is_contended =
-            already_held > pool || still_to_grant > self.grantable(slot, self.leases[any_lease].session);
+            already_held > pool || still_to_grant > self.grantable(bucket, self.leases[any_lease].session);
 
         let mut shares = Vec::with_capacity(claimants.len());
         for (claimant, fair_size) in claimants.iter().zip(sizes) {
@@ -70,8 +71,8 @@ impl QuotaState {
     }
 
     /// The demand of all holders of a bucket's shares. `None` if it has no shares.
-    pub(super) fn total_demand(&self, slot: u32) -> Option<ShareDemand> {
-        let demands = self.claimants(slot).into_iter().map(|claimant| claimant.demand);
+    pub(super) fn total_demand(&self, bucket: BucketIndex) -> Option<ShareDemand> {
+        let demands = self.claimants(bucket).into_iter().map(|claimant| claimant.demand);
         demands.reduce(|sum, one| ShareDemand {
             wanted: sum.wanted.saturating_add(one.wanted),
             min: sum.min.min(one.min),
@@ -83,17 +84,19 @@ impl QuotaState {
     ///
     /// In windows of one second, this includes the previous window's holders that have not asked for this one yet.
     /// Otherwise the first holder to ask would get their part, and would have to give it back.
-    fn claimants(&self, slot: u32) -> Vec<Claimant> {
-        let mut all: Vec<Claimant> =
-            self.holders_of(slot).map(|(demand, lease)| Claimant { demand, lease: Some(lease) }).collect();
-        let bucket = &self.buckets[slot];
+    fn claimants(&self, bucket_index: BucketIndex) -> Vec<Claimant> {
+        let mut all: Vec<Claimant> = self
+            .holders_of(bucket_index)
+            .map(|(demand, lease)| Claimant { demand, lease: Some(lease) })
+            .collect();
+        let bucket = &self.buckets[bucket_index];
         if !all.is_empty()
-            && self.refill_of(slot) == Refill::EverySecond
-            && let Some(previous_slot) =
+            && self.refill_of(bucket_index) == Refill::EverySecond
+            && let Some(previous) =
                 self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(SECOND_MS)))
         {
             let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, record)| record.session).collect();
-            for (demand, lease) in self.holders_of(previous_slot) {
+            for (demand, lease) in self.holders_of(previous) {
                 if !present.contains(&self.leases[lease].session) {
                     all.push(Claimant { demand, lease: None });
                 }
@@ -106,15 +109,15 @@ impl QuotaState {
     }
 
     /// The active holders of a bucket's shares, as (demand, lease).
-    fn holders_of(&self, slot: u32) -> impl Iterator<Item = (ShareDemand, u32)> {
+    fn holders_of(&self, bucket: BucketIndex) -> impl Iterator<Item = (ShareDemand, LeaseIndex)> {
         let active =
-            self.bucket_leases(&self.buckets[slot]).filter(|(_, record)| self.is_active(record.session));
+            self.bucket_leases(&self.buckets[bucket]).filter(|(_, record)| self.is_active(record.session));
         active.filter_map(|(lease, _)| Some((self.shares.demand_of(lease)?, lease)))
     }
 
     /// The part of `amount` that each claim to a bucket gets.
-    fn divide(&self, slot: u32, amount: Amount, claims: &[Claim]) -> Vec<Amount> {
-        if self.grants_margins_last_in(slot) {
+    fn divide(&self, bucket: BucketIndex, amount: Amount, claims: &[Claim]) -> Vec<Amount> {
+        if self.grants_margins_last_in(bucket) {
             return divide_margins_last(amount, claims);
         }
         let demands: Vec<ShareDemand> = claims.iter().map(|claim| claim.demand).collect();
@@ -125,49 +128,51 @@ impl QuotaState {
     ///
     /// The exception is a scarce rolling bucket that groups share. Their nodes keep switching between shares and
     /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
-    fn grants_margins_last_in(&self, slot: u32) -> bool {
-        let rule = self.rule_of(slot);
+    fn grants_margins_last_in(&self, bucket: BucketIndex) -> bool {
+        let rule = self.rule_of(bucket);
         if !self.grants_margins_last || self.group_state().is_some() || rule.unit != Unit::Requests {
             return false;
         }
         let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);
-        let is_exception = is_scarce && self.is_rolling(slot) && !self.groups().is_empty();
+        let is_exception = is_scarce && self.is_rolling(bucket) && !self.groups().is_empty();
         !is_exception
     }
 
     /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
     /// Reserves are seen from the region that holds `any_lease`.
-    fn pool(&self, slot: u32, any_lease: u32) -> Amount {
-        let bucket = &self.buckets[slot];
+    fn pool(&self, bucket_index: BucketIndex, any_lease: LeaseIndex) -> Amount {
+        let bucket = &self.buckets[bucket_index];
         let is_deleted = self.budgets[&bucket.budget].deleted;
         if is_deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() {
             return 0;
         }
 
         let pool = match self.group_state() {
-            None => self.global_pool(slot, any_lease),
+            None => self.global_pool(bucket_index, any_lease),
             // A partitioned group has only what it holds, and the spend that it can refill by itself.
             Some(group_state) if group_state.is_partitioned(self.now) => {
-                self.free(slot) + self.held_by_active(slot) + i128::from(self.unrefilled(slot))
+                self.free(bucket_index)
+                    + self.held_by_active(bucket_index)
+                    + i128::from(self.unrefilled(bucket_index))
             }
-            Some(_) => i128::from(self.connected_group_pool(slot)),
+            Some(_) => i128::from(self.connected_group_pool(bucket_index)),
         };
         // An operator's credit can lift a bucket above its capacity. Shares do not get that part, because a holder that
         // refilled it would exceed the rate.
-        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(slot)))
+        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(bucket_index)))
     }
 
     /// The pool of a bucket in the global quota state. It may be negative.
-    fn global_pool(&self, slot: u32, any_lease: u32) -> i128 {
-        let free = self.free(slot);
-        let recallable = self.held_by_active(slot);
-        let withheld = self.withheld(slot, self.leases[any_lease].session);
+    fn global_pool(&self, bucket: BucketIndex, any_lease: LeaseIndex) -> i128 {
+        let free = self.free(bucket);
+        let recallable = self.held_by_active(bucket);
+        let withheld = self.withheld(bucket, self.leases[any_lease].session);
         let unresponsive_advances = withheld.silent;
-        if self.is_rolling(slot) && free >= 0 {
+        if self.is_rolling(bucket) && free >= 0 {
             // In a rolling bucket that is not overdrawn, all spend will be refilled. The whole capacity counts, except
             // for what unresponsive holders have.
-            let unresponsive_leases = i128::from(self.buckets[slot].outstanding) - recallable;
-            return i128::from(base_capacity(self.rule_of(slot)))
+            let unresponsive_leases = i128::from(self.buckets[bucket].outstanding) - recallable;
+            return i128::from(base_capacity(self.rule_of(bucket)))
                 - (unresponsive_leases + unresponsive_advances);
         }
         // Otherwise only the unspent amount counts, without the reserves of other regions.
@@ -175,20 +180,20 @@ impl QuotaState {
     }
 
     /// The pool of a regional group that can reach the leader: the group's own share of the global bucket.
-    fn connected_group_pool(&self, slot: u32) -> Amount {
-        let share = self.shares.borrowed(slot).unwrap_or_default();
+    fn connected_group_pool(&self, bucket: BucketIndex) -> Amount {
+        let share = self.shares.borrowed(bucket).unwrap_or_default();
         if share.is_limited {
             return share.size; // The group has asked for more than it got, so this is all there is.
         }
         // The group can ask for more, so it counts on getting all that its nodes want and wait for.
-        let wanted = self.total_demand(slot).unwrap_or_default().wanted;
-        share.size.max(wanted.saturating_add(self.total_need(slot)))
+        let wanted = self.total_demand(bucket).unwrap_or_default().wanted;
+        share.size.max(wanted.saturating_add(self.total_need(bucket)))
     }
 
     /// The outstanding amount of a bucket's active holders. Only their leases can be recalled.
-    fn held_by_active(&self, slot: u32) -> i128 {
+    fn held_by_active(&self, bucket: BucketIndex) -> i128 {
         let active =
-            self.bucket_leases(&self.buckets[slot]).filter(|(_, record)| self.is_active(record.session));
+            self.bucket_leases(&self.buckets[bucket]).filter(|(_, record)| self.is_active(record.session));
         active.map(|(_, record)| i128::from(record.outstanding())).sum()
     }
 }

@@ -9,36 +9,37 @@
 
 use super::QuotaState;
 use super::bucket::RefilledElsewhere;
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::unit::Amount;
 
 impl QuotaState {
     /// Adds to a lease what its holder has refilled by itself.
-    pub(super) fn add_refilled(&mut self, lease: u32, amount: Amount) {
-        let slot = self.leases[lease].bucket;
+    pub(super) fn add_refilled(&mut self, lease: LeaseIndex, amount: Amount) {
+        let bucket = self.leases[lease].bucket;
         if amount == 0 {
             return;
         }
         // The refill is new to the bucket, so the bucket's total grows along with the lease.
         // Only a rolling bucket has `minted`.
-        let Some(refills) = &mut self.buckets[slot].minted else { return };
+        let Some(refills) = &mut self.buckets[bucket].minted else { return };
         refills.total = refills.total.saturating_add(amount);
         self.add_grant(lease, amount);
-        self.report_refilled(slot, amount);
+        self.report_refilled(bucket, amount);
     }
 
     /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
-    pub(super) fn refilled_elsewhere(&self, slot: u32) -> RefilledElsewhere {
+    pub(super) fn refilled_elsewhere(&self, bucket: BucketIndex) -> RefilledElsewhere {
         // A part of the rate is ceded (left) to disconnected groups, which refill on their own. That does not apply to
         // an exempt bucket, of which no group takes an advance.
-        let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
-        let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded };
-        RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(slot) }
+        let ceded = self.budgets.get(&self.buckets[bucket].budget).map_or(0, |entry| entry.ceded);
+        let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(bucket) { 0 } else { ceded };
+        RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(bucket) }
     }
 
     /// The part of a rolling bucket's capacity that its holders refill: the shares and, if the bucket fills within
     /// seconds, all leases and advances of regional groups.
-    fn delegated(&self, slot: u32) -> Amount {
-        let bucket = &self.buckets[slot];
+    fn delegated(&self, bucket_index: BucketIndex) -> Amount {
+        let bucket = &self.buckets[bucket_index];
         let has_no_holders = self.shares.is_empty() && self.groups().is_empty();
         let is_rolling = bucket.minted.is_some();
         if !is_rolling || has_no_holders {
@@ -46,7 +47,7 @@ impl QuotaState {
         }
 
         let has_format_4 = self.rules.is_some();
-        let groups_refill = has_format_4 && self.refill_of(slot).is_fast_rolling();
+        let groups_refill = has_format_4 && self.refill_of(bucket_index).is_fast_rolling();
         let mut delegated: Amount = 0;
         for (lease, record) in self.bucket_leases(bucket) {
             if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(record.session)) {
@@ -55,7 +56,7 @@ impl QuotaState {
         }
         if groups_refill {
             // A group may already be using an advance that it has not reported ("claimed") yet.
-            for (_, advance) in self.unclaimed(slot) {
+            for (_, advance) in self.unclaimed(bucket_index) {
                 delegated = delegated.saturating_add(advance);
             }
         }

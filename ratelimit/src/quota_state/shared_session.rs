@@ -11,6 +11,7 @@
 //! The timeout is the bucket's scheduled check, which `tick` runs. `slot` is the index of a bucket.
 
 use super::outcome::LeaseNotification;
+use super::slab::BucketIndex;
 use super::{ClosedWindow, QuotaState};
 
 /// How long the nodes have to answer a recall before the session is checked again.
@@ -23,8 +24,8 @@ impl QuotaState {
     }
 
     /// The idle timeout of a bucket, if it is a shared session that is renewed. A rolling bucket refills instead.
-    pub(super) fn shared_session_idle_ms(&self, slot: u32) -> Option<u64> {
-        let bucket = &self.buckets[slot];
+    pub(super) fn shared_session_idle_ms(&self, bucket_index: BucketIndex) -> Option<u64> {
+        let bucket = &self.buckets[bucket_index];
         let is_rolling = bucket.minted.is_some();
         if !self.renews_shared_sessions || self.group_state().is_some() || is_rolling {
             return None;
@@ -35,32 +36,40 @@ impl QuotaState {
     }
 
     /// Starts the idle timeout of a shared session again, because it has spent something.
-    pub(super) fn touch_shared_session(&mut self, slot: u32) {
-        if let Some(idle_ms) = self.shared_session_idle_ms(slot) {
-            let check_at = self.now.plus(idle_ms).min(self.buckets[slot].window.end);
-            self.schedule_check(slot, check_at);
+    pub(super) fn touch_shared_session(&mut self, bucket: BucketIndex) {
+        if let Some(idle_ms) = self.shared_session_idle_ms(bucket) {
+            let check_at = self.now.plus(idle_ms).min(self.buckets[bucket].window.end);
+            self.schedule_check(bucket, check_at);
         }
     }
 
     /// Starts the idle timeout of a shared session that has refused a request, unless it is running.
-    pub(super) fn watch_shared_session(&mut self, slot: u32) {
-        let Some(idle_ms) = self.shared_session_idle_ms(slot) else { return };
-        let is_timeout_running = self.buckets[slot].due <= self.now.plus(idle_ms);
+    pub(super) fn watch_shared_session(&mut self, bucket: BucketIndex) {
+        let Some(idle_ms) = self.shared_session_idle_ms(bucket) else { return };
+        let is_timeout_running = self.buckets[bucket].due <= self.now.plus(idle_ms);
         if !is_timeout_running {
-            self.touch_shared_session(slot);
+            self.touch_shared_session(bucket);
         }
     }
 
     /// Asks for the leased amounts of a shared session that seems idle, because their spend may not be reported yet.
-    pub(super) fn recall_shared_session(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
-        self.recall(slot, None, notifications);
-        let check_at = self.now.plus(RECHECK_MS).min(self.buckets[slot].window.end);
-        self.schedule_check(slot, check_at);
+    pub(super) fn recall_shared_session(
+        &mut self,
+        bucket: BucketIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        self.recall(bucket, None, notifications);
+        let check_at = self.now.plus(RECHECK_MS).min(self.buckets[bucket].window.end);
+        self.schedule_check(bucket, check_at);
     }
 
     /// Moves a shared session's spend to its budget's history, as closing the bucket would. Its debt ends with it.
-    pub(super) fn renew_shared_session(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
-        let bucket = &mut self.buckets[slot];
+    pub(super) fn renew_shared_session(
+        &mut self,
+        bucket_index: BucketIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let bucket = &mut self.buckets[bucket_index];
         if bucket.spent > 0
             && let Some(entry) = self.budgets.get_mut(&bucket.budget)
         {
@@ -68,13 +77,13 @@ impl QuotaState {
                 window: bucket.window,
                 buckets: 1,
                 spent: std::mem::take(&mut bucket.spent),
-                forfeited: self.forfeited.remove(&slot).unwrap_or_default(),
+                forfeited: self.forfeited.remove(&bucket_index).unwrap_or_default(),
                 adjusted: std::mem::take(&mut bucket.adjusted),
             });
-            self.overruns.remove(&slot);
-            self.top_ups.remove(&slot);
+            self.overruns.remove(&bucket_index);
+            self.top_ups.remove(&bucket_index);
         }
-        self.touch_shared_session(slot);
-        self.notify_denied(slot, notifications);
+        self.touch_shared_session(bucket_index);
+        self.notify_denied(bucket_index, notifications);
     }
 }

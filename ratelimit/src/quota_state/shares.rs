@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
 use super::outcome::{LeaseNotification, NotificationReason, Verdict};
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::window::{Refill, Window};
@@ -31,11 +32,11 @@ const NEED_TTL_MS: u64 = 3_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shares {
     /// By lease, the holder of each lease that is a share.
-    holders: BTreeMap<u32, Holder>,
+    holders: BTreeMap<LeaseIndex, Holder>,
     /// By lease, what its requests are waiting for. Only kept for buckets that shares or groups compete for.
-    needs: BTreeMap<u32, Need>,
+    needs: BTreeMap<LeaseIndex, Need>,
     /// In a regional quota state, by bucket, the group's share of the global bucket.
-    borrowed: BTreeMap<u32, Share>,
+    borrowed: BTreeMap<BucketIndex, Share>,
 }
 
 /// The amount that requests for an ordinary lease are waiting for.
@@ -75,7 +76,7 @@ pub(super) struct Share {
 }
 
 impl Shares {
-    pub(super) fn is_share(&self, lease: u32) -> bool {
+    pub(super) fn is_share(&self, lease: LeaseIndex) -> bool {
         self.holders.contains_key(&lease)
     }
 
@@ -85,17 +86,17 @@ impl Shares {
     }
 
     /// What the holder of a lease asks for. `None` if the lease is not a share.
-    pub(super) fn demand_of(&self, lease: u32) -> Option<ShareDemand> {
+    pub(super) fn demand_of(&self, lease: LeaseIndex) -> Option<ShareDemand> {
         self.holders.get(&lease).map(|holder| holder.demand)
     }
 
     /// In a regional quota state, the group's share of the global bucket.
-    pub(super) fn borrowed(&self, slot: u32) -> Option<Share> {
-        self.borrowed.get(&slot).copied()
+    pub(super) fn borrowed(&self, bucket: BucketIndex) -> Option<Share> {
+        self.borrowed.get(&bucket).copied()
     }
 
-    pub(super) fn set_borrowed(&mut self, slot: u32, share: Share) {
-        self.borrowed.insert(slot, share);
+    pub(super) fn set_borrowed(&mut self, bucket: BucketIndex, share: Share) {
+        self.borrowed.insert(bucket, share);
     }
 
     /// Moves all times back by `by_ms`.
@@ -105,13 +106,13 @@ impl Shares {
         }
     }
 
-    pub(super) fn forget_lease(&mut self, lease: u32) {
+    pub(super) fn forget_lease(&mut self, lease: LeaseIndex) {
         self.holders.remove(&lease);
         self.needs.remove(&lease);
     }
 
-    pub(super) fn forget_bucket(&mut self, slot: u32) {
-        self.borrowed.remove(&slot);
+    pub(super) fn forget_bucket(&mut self, bucket: BucketIndex) {
+        self.borrowed.remove(&bucket);
     }
 }
 
@@ -122,7 +123,7 @@ impl QuotaState {
     }
 
     /// Makes a lease a share, or an ordinary lease if nothing is wanted. The bucket must be refilled up to now.
-    pub(super) fn set_demand(&mut self, lease: u32, demand: ShareDemand) {
+    pub(super) fn set_demand(&mut self, lease: LeaseIndex, demand: ShareDemand) {
         if demand.wanted == 0 {
             self.shares.holders.remove(&lease);
             return;
@@ -143,7 +144,7 @@ impl QuotaState {
     }
 
     /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
-    pub(super) fn set_need(&mut self, lease: u32, need: Amount) {
+    pub(super) fn set_need(&mut self, lease: LeaseIndex, need: Amount) {
         let has_format_4 = self.rules.is_some(); // The regional settings exist from data format 4 on.
         let has_groups = has_format_4 && !self.groups().is_empty();
         if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
@@ -155,42 +156,50 @@ impl QuotaState {
 
     /// Computes the size of a lease's share, grants what it lacks as far as that is free, and recalls the rest from
     /// other holders.
-    pub(super) fn grant_share(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) -> Verdict {
-        let slot = self.leases[lease].bucket;
+    pub(super) fn grant_share(
+        &mut self,
+        lease: LeaseIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Verdict {
+        let bucket = self.leases[lease].bucket;
         let session = self.leases[lease].session;
-        if self.budgets[&self.buckets[slot].budget].deleted {
+        if self.budgets[&self.buckets[bucket].budget].deleted {
             return Verdict::NotKept;
         }
         let is_regional = self.group_state().is_some();
         if is_regional {
-            self.mark_used(slot);
+            self.mark_used(bucket);
         }
 
-        let allocation = self.allocate(slot);
+        let allocation = self.allocate(bucket);
         let share = allocation.iter().find(|(other, _)| *other == lease).map(|(_, share)| *share);
         let share = share.unwrap_or_default();
         self.fill_share(lease, share);
 
         let is_short = self.lacks(lease, share);
         if is_short {
-            self.recall(slot, Some(session), notifications);
+            self.recall(bucket, Some(session), notifications);
         }
         if is_regional && (is_short || share.is_limited) {
-            self.mark_urgent(slot); // Ask the global quota state for more at once.
+            self.mark_urgent(bucket); // Ask the global quota state for more at once.
         }
         Verdict::Share { size: share.size }
     }
 
     /// Acts on the shares of a bucket that can grow or must shrink. A group is sent its new size. A node only learns
     /// its size from a response, so it is notified to state its demand again.
-    pub(super) fn rebalance_shares(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
-        if !self.has_shares(slot) {
+    pub(super) fn rebalance_shares(
+        &mut self,
+        bucket: BucketIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        if !self.has_shares(bucket) {
             return;
         }
-        for (lease, share) in self.allocate(slot) {
+        for (lease, share) in self.allocate(bucket) {
             let session = self.leases[lease].session;
             let holder = self.shares.holders[&lease];
-            let can_grow = self.lacks(lease, share) && self.grantable(slot, session) > 0;
+            let can_grow = self.lacks(lease, share) && self.grantable(bucket, session) > 0;
             let must_shrink = share.size < holder.announced.size.min(self.leases[lease].outstanding());
             if !can_grow && !must_shrink {
                 continue;
@@ -206,27 +215,27 @@ impl QuotaState {
         }
     }
 
-    pub(super) fn has_shares(&self, slot: u32) -> bool {
+    pub(super) fn has_shares(&self, bucket: BucketIndex) -> bool {
         !self.shares.holders.is_empty()
-            && self.bucket_leases(&self.buckets[slot]).any(|(lease, _)| self.shares.is_share(lease))
+            && self.bucket_leases(&self.buckets[bucket]).any(|(lease, _)| self.shares.is_share(lease))
     }
 
-    pub(super) fn refill_of(&self, slot: u32) -> Refill {
-        Refill::of(self.rule_of(slot))
+    pub(super) fn refill_of(&self, bucket: BucketIndex) -> Refill {
+        Refill::of(self.rule_of(bucket))
     }
 
-    pub(super) fn is_rolling(&self, slot: u32) -> bool {
-        matches!(self.budgets[&self.buckets[slot].budget].budget.window, Window::Rolling(_))
+    pub(super) fn is_rolling(&self, bucket: BucketIndex) -> bool {
+        matches!(self.budgets[&self.buckets[bucket].budget].budget.window, Window::Rolling(_))
     }
 
     /// Whether a holder has less than it wants, and also less than `share` allows.
-    fn lacks(&self, lease: u32, share: Share) -> bool {
+    fn lacks(&self, lease: LeaseIndex, share: Share) -> bool {
         let wanted = self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease));
         self.leases[lease].outstanding() < share.size.min(wanted)
     }
 
     /// Grants a holder what is free of its share, and records that the share was announced.
-    fn fill_share(&mut self, lease: u32, share: Share) {
+    fn fill_share(&mut self, lease: LeaseIndex, share: Share) {
         self.mint(self.leases[lease].bucket);
         let granted = share.size.saturating_sub(self.leases[lease].outstanding()).min(self.lendable(lease));
         let holder = self.shares.holders.entry(lease).or_default();
@@ -242,7 +251,7 @@ impl QuotaState {
     }
 
     /// What a lease's requests have recently been waiting for, or 0.
-    pub(super) fn need_of(&self, lease: u32) -> Amount {
+    pub(super) fn need_of(&self, lease: LeaseIndex) -> Amount {
         match self.shares.needs.get(&lease) {
             Some(need) if self.now.since(need.since) < NEED_TTL_MS => need.amount,
             Some(_) | None => 0,
@@ -250,8 +259,8 @@ impl QuotaState {
     }
 
     /// What all requests for ordinary leases on a bucket are waiting for.
-    pub(super) fn total_need(&self, slot: u32) -> Amount {
-        self.bucket_leases(&self.buckets[slot])
+    pub(super) fn total_need(&self, bucket: BucketIndex) -> Amount {
+        self.bucket_leases(&self.buckets[bucket])
             .map(|(lease, _)| self.need_of(lease))
             .fold(0, Amount::saturating_add)
     }

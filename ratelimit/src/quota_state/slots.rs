@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use super::QuotaState;
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, Outcome};
+use super::slab::LeaseIndex;
 use crate::budget::Budget;
 
 impl QuotaState {
@@ -31,7 +32,7 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
         for session in self.sessions_of(node) {
-            let leases: Vec<u32> = self.slot_leases(session).collect();
+            let leases: Vec<LeaseIndex> = self.slot_leases(session).collect();
             for lease in leases {
                 let bucket = self.leases[lease].bucket;
                 self.end_lease(lease);
@@ -42,7 +43,7 @@ impl QuotaState {
     }
 
     /// The leases with which a node's session holds slots. A regional group returns those of its nodes itself.
-    fn slot_leases(&self, session: SessionId) -> impl Iterator<Item = u32> {
+    fn slot_leases(&self, session: SessionId) -> impl Iterator<Item = LeaseIndex> {
         self.leases_of(session).filter(move |lease| {
             let lease = &self.leases[*lease];
             let budget = self.budget_by_id(self.buckets[lease.bucket].budget);

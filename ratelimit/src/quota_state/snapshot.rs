@@ -9,8 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::check::Violation;
 use super::command::NodeId;
-use super::slab::Slab;
-use super::{QuotaState, Timestamp};
+use super::{BucketIndex, QuotaState, Timestamp};
 use crate::budget::BudgetId;
 use crate::overrides::Overrides;
 use crate::unit::Amount;
@@ -22,7 +21,7 @@ pub const SECTIONS: u8 = 100;
 
 // The section numbers, in write order. They are part of the format and must never change. The rows have 20 to 23.
 
-// Each of these sections is a list of items. Those named `EMPTY_` list the vacant slots of a table.
+// Each of these sections is a list of items. Those named `EMPTY_` list the vacant entries of a table.
 const HEAD: u8 = 1;
 const BUDGETS: u8 = 2;
 const SESSIONS: u8 = 3;
@@ -225,8 +224,8 @@ impl QuotaState {
             EMPTY_BUCKETS => self.buckets.vacant.extend(chunk.items::<u32>()?),
             LEASES => self.leases.entries.extend(chunk.items()?),
             EMPTY_LEASES => self.leases.vacant.extend(chunk.items::<u32>()?),
-            FORFEITED => self.forfeited.extend(chunk.items::<(u32, Amount)>()?),
-            OVERRUNS => self.overruns.extend(chunk.items::<(u32, Amount)>()?),
+            FORFEITED => self.forfeited.extend(chunk.items::<(BucketIndex, Amount)>()?),
+            OVERRUNS => self.overruns.extend(chunk.items::<(BucketIndex, Amount)>()?),
             ADJUSTMENTS => self.adjustments.extend(chunk.items()?),
             TOP_UPS => self.top_ups.extend(chunk.items()?),
             _ => self.rows.restore(chunk)?,
@@ -236,19 +235,21 @@ impl QuotaState {
 
     /// Fills the derived indexes, which snapshots do not store and which are still empty.
     fn build_indexes(&mut self) -> Result<(), Violation> {
-        self.buckets.check_vacant("buckets")?;
-        self.leases.check_vacant("leases")?;
-        for (slot, bucket) in self.buckets.iter() {
-            self.index.insert(slot, &self.buckets);
+        self.buckets.check_vacant().map_err(|error| Violation(format!("buckets: {error}")))?;
+        self.leases.check_vacant().map_err(|error| Violation(format!("leases: {error}")))?;
+        for (bucket_index, bucket) in self.buckets.iter() {
+            self.index.insert(bucket_index, &self.buckets);
             if bucket.due < Timestamp::NEVER {
-                self.due.entry(bucket.due).or_default().insert(slot);
+                self.due.entry(bucket.due).or_default().insert(bucket_index);
             }
         }
-        for (slot, lease) in self.leases.iter() {
-            self.session_leases.entry(lease.session).or_default().insert(slot);
+        for (lease_index, lease) in self.leases.iter() {
+            self.session_leases.entry(lease.session).or_default().insert(lease_index);
         }
         match self.leases.iter().find(|(_, lease)| self.buckets.get(lease.bucket).is_none()) {
-            Some((slot, lease)) => Err(Violation(format!("lease {slot} has no bucket: {lease:?}"))),
+            Some((lease_index, lease)) => {
+                Err(Violation(format!("lease {lease_index} has no bucket: {lease:?}")))
+            }
             None => Ok(()),
         }
     }
@@ -282,20 +283,4 @@ fn read_value<T: DeserializeOwned + Default>(
 ) -> Result<T, Violation> {
     let Some(encoded) = values.get(&section) else { return Ok(T::default()) };
     bytes::read(encoded).map_err(|error| Violation(format!("section {section}: {error}")))
-}
-
-impl<T> Slab<T> {
-    /// Checks that the vacant list names exactly the vacant slots.
-    fn check_vacant(&self, what: &str) -> Result<(), Violation> {
-        let vacant = self.entries.iter().filter(|entry| entry.value.is_none()).count();
-        let mut listed = self.vacant.clone();
-        listed.sort_unstable();
-        listed.dedup();
-        let empty = |slot: &u32| self.entries.get(*slot as usize).is_some_and(|entry| entry.value.is_none());
-        if listed.len() == vacant && self.vacant.len() == vacant && listed.iter().all(empty) {
-            Ok(())
-        } else {
-            Err(Violation(format!("{what}: {vacant} vacant slots, but {} listed", self.vacant.len())))
-        }
-    }
 }

@@ -8,10 +8,10 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use super::QuotaState;
-use super::lease::NONE;
 use super::limits::MAX_CLOSED_PER_TICK;
 use super::outcome::{LeaseNotification, Outcome};
 use super::rows::Retention;
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::time::{DAY_MS, Timestamp};
 
 /// A fenced session's leases are forfeited this long after their window ends. The node may still return with exact
@@ -27,29 +27,29 @@ impl QuotaState {
         self.jobs.expire(self.now);
         // The buckets that open jobs have reserved from. `has_job` computes the set when it first needs it.
         let with_jobs = OnceCell::new();
-        for slot in self.take_due() {
-            self.close_or_wait(slot, &with_jobs, notifications);
+        for bucket in self.take_due() {
+            self.close_or_wait(bucket, &with_jobs, notifications);
         }
         self.rows.roll_up(self.now.day(), Retention::default());
         Outcome::Done
     }
 
     /// Schedules the bucket's next check for `at`.
-    pub(super) fn schedule_check(&mut self, slot: u32, at: Timestamp) {
-        self.cancel_check(slot);
-        self.buckets[slot].due = at;
+    pub(super) fn schedule_check(&mut self, bucket: BucketIndex, at: Timestamp) {
+        self.cancel_check(bucket);
+        self.buckets[bucket].due = at;
         if at < Timestamp::NEVER {
-            self.due.entry(at).or_default().insert(slot);
+            self.due.entry(at).or_default().insert(bucket);
         }
     }
 
     /// Cancels a bucket's check. Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A
     /// bucket is listed at most once.
-    pub(super) fn cancel_check(&mut self, slot: u32) {
-        let at = std::mem::replace(&mut self.buckets[slot].due, Timestamp::NEVER);
-        if let Some(slots) = self.due.get_mut(&at) {
-            slots.remove(&slot);
-            if slots.is_empty() {
+    pub(super) fn cancel_check(&mut self, bucket: BucketIndex) {
+        let at = std::mem::replace(&mut self.buckets[bucket].due, Timestamp::NEVER);
+        if let Some(buckets) = self.due.get_mut(&at) {
+            buckets.remove(&bucket);
+            if buckets.is_empty() {
                 self.due.remove(&at);
             }
         }
@@ -57,79 +57,83 @@ impl QuotaState {
 
     /// Returns the indexes of the buckets that are due for a check, and takes them off the schedule. `close_or_wait`
     /// schedules another check where one is needed.
-    fn take_due(&mut self) -> Vec<u32> {
+    fn take_due(&mut self) -> Vec<BucketIndex> {
         let mut due = Vec::new();
         while due.len() < MAX_CLOSED_PER_TICK
             && let Some(mut first) = self.due.first_entry()
             && *first.key() <= self.now
         {
             match first.get_mut().pop_first() {
-                Some(slot) => due.push(slot),
+                Some(bucket) => due.push(bucket),
                 None => drop(first.remove()),
             }
         }
-        for slot in &due {
+        for bucket in &due {
             // Clear the stored time too, so that a member restored from a snapshot checks the same buckets as the
             // others.
-            self.buckets[*slot].due = Timestamp::NEVER;
+            self.buckets[*bucket].due = Timestamp::NEVER;
         }
         due
     }
 
     /// Whether a due bucket without leases belongs to an agent session whose idle timeout has passed. It stays open
     /// while a job will settle into it.
-    fn is_idle_agent_session(&self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
-        let bucket = &self.buckets[slot];
+    fn is_idle_agent_session(
+        &self,
+        bucket_index: BucketIndex,
+        with_jobs: &OnceCell<BTreeSet<BucketIndex>>,
+    ) -> bool {
+        let bucket = &self.buckets[bucket_index];
         let has_idle_timeout = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
         // Rolling buckets, ended windows and the buckets of a regional group are left to `close_if_over`.
         has_idle_timeout
             && bucket.minted.is_none()
             && self.now < bucket.window.end
             && self.group_state().is_none()
-            && !self.has_job(slot, with_jobs)
+            && !self.has_job(bucket_index, with_jobs)
     }
 
     /// Whether a job will settle into the bucket. `with_jobs` caches all such buckets for one tick.
-    fn has_job(&self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
+    fn has_job(&self, bucket: BucketIndex, with_jobs: &OnceCell<BTreeSet<BucketIndex>>) -> bool {
         let reserved = || {
             let parts = self.jobs.open.values().flat_map(|job| &job.parts);
             parts.filter_map(|part| self.find(&part.bucket, part.start)).collect()
         };
-        with_jobs.get_or_init(reserved).contains(&slot)
+        with_jobs.get_or_init(reserved).contains(&bucket)
     }
 
     /// Checks a bucket that is due: closes it if it is over, or else schedules its next check.
     fn close_or_wait(
         &mut self,
-        slot: u32,
-        with_jobs: &OnceCell<BTreeSet<u32>>,
+        bucket_index: BucketIndex,
+        with_jobs: &OnceCell<BTreeSet<BucketIndex>>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let Some(bucket) = self.buckets.get(slot) else { return };
-        let has_leases = bucket.first_lease != NONE;
+        let Some(bucket) = self.buckets.get(bucket_index) else { return };
+        let has_leases = bucket.first_lease != LeaseIndex::NONE;
         let window_end = bucket.window.end;
 
         if !has_leases {
-            self.check_unleased_bucket(slot, with_jobs);
+            self.check_unleased_bucket(bucket_index, with_jobs);
         } else if window_end <= self.now {
-            self.await_last_settlements(slot);
-        } else if self.shared_session_idle_ms(slot).is_some() {
-            self.check_shared_session(slot, with_jobs, notifications);
+            self.await_last_settlements(bucket_index);
+        } else if self.shared_session_idle_ms(bucket_index).is_some() {
+            self.check_shared_session(bucket_index, with_jobs, notifications);
         } else {
             // The check was for a rolling bucket to be full, or for an idle timeout. A node has taken a lease since it
             // was scheduled, so the bucket stays open.
-            self.schedule_check(slot, window_end);
-            self.notify_denied(slot, notifications);
+            self.schedule_check(bucket_index, window_end);
+            self.notify_denied(bucket_index, notifications);
         }
     }
 
-    fn check_unleased_bucket(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) {
-        if self.is_idle_agent_session(slot, with_jobs) {
+    fn check_unleased_bucket(&mut self, bucket: BucketIndex, with_jobs: &OnceCell<BTreeSet<BucketIndex>>) {
+        if self.is_idle_agent_session(bucket, with_jobs) {
             // The session's debt ends with it.
-            self.overruns.remove(&slot);
-            self.close(slot);
+            self.overruns.remove(&bucket);
+            self.close(bucket);
         } else {
-            self.close_if_over(slot);
+            self.close_if_over(bucket);
         }
     }
 
@@ -137,27 +141,27 @@ impl QuotaState {
     /// may still report spend.
     fn check_shared_session(
         &mut self,
-        slot: u32,
-        with_jobs: &OnceCell<BTreeSet<u32>>,
+        bucket: BucketIndex,
+        with_jobs: &OnceCell<BTreeSet<BucketIndex>>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        if self.has_job(slot, with_jobs) {
-            self.touch_shared_session(slot);
-        } else if self.buckets[slot].outstanding > 0 {
-            self.recall_shared_session(slot, notifications);
+        if self.has_job(bucket, with_jobs) {
+            self.touch_shared_session(bucket);
+        } else if self.buckets[bucket].outstanding > 0 {
+            self.recall_shared_session(bucket, notifications);
         } else {
-            self.renew_shared_session(slot, notifications);
+            self.renew_shared_session(bucket, notifications);
         }
     }
 
     /// Keeps a bucket whose window has ended open until its holders have settled. Unresponsive holders are waited for
     /// only up to `FORFEIT_AFTER_MS`.
-    fn await_last_settlements(&mut self, slot: u32) {
+    fn await_last_settlements(&mut self, bucket_index: BucketIndex) {
         let now = self.now;
-        let bucket = &self.buckets[slot];
+        let bucket = &self.buckets[bucket_index];
         let is_overdue = now.since(bucket.window.end) >= FORFEIT_AFTER_MS;
         if is_overdue {
-            let abandoned: Vec<u32> = self
+            let abandoned: Vec<LeaseIndex> = self
                 .bucket_leases(bucket)
                 .filter(|(_, lease)| !self.is_active(lease.session))
                 .map(|(lease, _)| lease)
@@ -167,12 +171,12 @@ impl QuotaState {
             }
         }
 
-        // Forfeiting the last lease may have closed the bucket, and a new one may have taken its slot.
-        let Some(bucket) = self.buckets.get(slot) else { return };
+        // Forfeiting the last lease may have closed the bucket, and a new one may have taken its index.
+        let Some(bucket) = self.buckets.get(bucket_index) else { return };
         let window_end = bucket.window.end;
         if window_end <= now {
             let next_check = if is_overdue { now.plus(DAY_MS) } else { window_end.plus(FORFEIT_AFTER_MS) };
-            self.schedule_check(slot, next_check);
+            self.schedule_check(bucket_index, next_check);
         }
     }
 }

@@ -12,6 +12,7 @@ use super::QuotaState;
 use super::command::{Adjustment, BucketAdjustment};
 use super::limits::MAX_TOP_UP_OPERATORS;
 use super::outcome::Rejected;
+use super::slab::BucketIndex;
 use crate::budget::{BudgetId, Key};
 use crate::overrides::BucketLimit;
 use crate::time::Timestamp;
@@ -107,8 +108,8 @@ impl QuotaState {
         let all =
             if self.keeps_top_ups { Cow::Borrowed(&self.top_ups) } else { Cow::Owned(self.infer_top_ups()) };
         let mut found = BTreeMap::new();
-        for (slot, top_ups) in all.iter() {
-            let bucket = &self.buckets[*slot];
+        for (bucket_index, top_ups) in all.iter() {
+            let bucket = &self.buckets[*bucket_index];
             if bucket.budget == budget && bucket.window.start == start {
                 found.insert(&bucket.key, top_ups.clone());
             }
@@ -119,23 +120,28 @@ impl QuotaState {
     /// Stores the top-ups that buckets have without a record: those from before data format 10, and those of buckets
     /// that a rewind has reopened.
     pub fn recover_top_ups(&mut self) {
-        for (slot, inferred) in self.infer_top_ups() {
-            let kept = self.top_ups.entry(slot).or_default();
+        for (bucket, inferred) in self.infer_top_ups() {
+            let kept = self.top_ups.entry(bucket).or_default();
             if inferred.total > kept.total {
                 *kept = inferred;
             }
         }
     }
 
-    /// Records one change of an adjustment to the bucket in `slot`.
-    pub(super) fn record_top_up(&mut self, slot: u32, entry: &Adjustment, change: &BucketAdjustment) {
+    /// Records one change of an adjustment to a bucket.
+    pub(super) fn record_top_up(
+        &mut self,
+        bucket: BucketIndex,
+        entry: &Adjustment,
+        change: &BucketAdjustment,
+    ) {
         if !self.keeps_top_ups || !entry.changes_top_ups(change) {
             return;
         }
-        let top_ups = self.top_ups.entry(slot).or_default();
+        let top_ups = self.top_ups.entry(bucket).or_default();
         top_ups.add(&entry.by, change.amount);
         if top_ups.total == 0 {
-            self.top_ups.remove(&slot);
+            self.top_ups.remove(&bucket);
         }
     }
 
@@ -146,8 +152,8 @@ impl QuotaState {
         }
         for change in &entry.buckets {
             let current = self.current_window(&change.bucket)?.start;
-            let slot = self.find(&change.bucket, change.window.unwrap_or(current));
-            let total = slot.and_then(|slot| self.top_ups.get(&slot)).map_or(0, TopUps::total);
+            let bucket = self.find(&change.bucket, change.window.unwrap_or(current));
+            let total = bucket.and_then(|bucket| self.top_ups.get(&bucket)).map_or(0, TopUps::total);
             if change.amount < -total {
                 return Err(Rejected::invalid("amount", "at most what is left of the top-ups"));
             }
@@ -155,23 +161,23 @@ impl QuotaState {
         Ok(())
     }
 
-    /// The top-ups by slot, as far as the log of adjustments and the balances show them.
-    fn infer_top_ups(&self) -> BTreeMap<u32, TopUps> {
-        let mut all = BTreeMap::<u32, TopUps>::new();
+    /// The top-ups by bucket, as far as the log of adjustments and the balances show them.
+    fn infer_top_ups(&self) -> BTreeMap<BucketIndex, TopUps> {
+        let mut all = BTreeMap::<BucketIndex, TopUps>::new();
         for entry in self.adjustments.iter().map(|applied| &applied.entry) {
             for change in entry.buckets.iter().filter(|change| entry.changes_top_ups(change)) {
-                if let Some(slot) = change.window.and_then(|start| self.find(&change.bucket, start)) {
-                    all.entry(slot).or_default().add(&entry.by, change.amount);
+                if let Some(bucket_index) = change.window.and_then(|start| self.find(&change.bucket, start)) {
+                    all.entry(bucket_index).or_default().add(&entry.by, change.amount);
                 }
             }
         }
 
         // A reset fills a bucket only to its capacity. More than that is a top-up, even if the log has dropped it.
-        for (slot, bucket) in self.buckets.iter().filter(|(_, bucket)| bucket.adjusted > 0) {
-            let rule = self.rule_of(slot);
+        for (bucket_index, bucket) in self.buckets.iter().filter(|(_, bucket)| bucket.adjusted > 0) {
+            let rule = self.rule_of(bucket_index);
             let surplus = bucket.unspent(rule) - i128::from(BucketLimit::of(rule).capacity);
             let surplus = i64::try_from(surplus).unwrap_or(0).min(bucket.adjusted);
-            let top_ups = all.entry(slot).or_default();
+            let top_ups = all.entry(bucket_index).or_default();
             top_ups.total = top_ups.total.max(surplus);
         }
         all.retain(|_, top_ups| top_ups.total > 0);

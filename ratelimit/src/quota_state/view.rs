@@ -13,6 +13,7 @@ use super::lease::Recall;
 use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
 use super::rows::Rows;
 use super::session::SessionStatus;
+use super::slab::{BucketIndex, LeaseIndex};
 use super::{AppliedAdjustment, ClosedWindow, QuotaState};
 use crate::budget::{BucketName, Budget, BudgetId};
 use crate::overrides::BucketLimit;
@@ -104,74 +105,78 @@ impl QuotaState {
 
     /// The open bucket with this name whose window begins at `start`.
     pub fn bucket(&self, name: &BucketName, start: Timestamp) -> Option<BucketView> {
-        self.find(name, start).map(|slot| self.view(slot))
+        self.find(name, start).map(|bucket| self.view(bucket))
     }
 
     /// All open buckets.
     pub fn buckets(&self) -> impl Iterator<Item = BucketView> {
-        self.buckets.iter().map(|(slot, _)| self.view(slot))
+        self.buckets.iter().map(|(bucket, _)| self.view(bucket))
     }
 
     /// Like [`QuotaState::bucket`], but with a rolling window refilled up to the later time `at`.
     pub fn bucket_at(&self, name: &BucketName, start: Timestamp, at: Timestamp) -> Option<BucketView> {
-        self.find(name, start).map(|slot| self.view_at(slot, at))
+        self.find(name, start).map(|bucket| self.view_at(bucket, at))
     }
 
-    /// One page of the open buckets: those in `slots`, with rolling buckets refilled up to `at`. Also returns the first
-    /// slot of the next page, or `None` if this is the last.
-    pub fn buckets_at(&self, at: Timestamp, slots: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
-        let next = if self.buckets.has_slot(slots.end) { Some(slots.end) } else { None };
-        // Stop at the end of the table, and skip the slots that closed buckets have left vacant.
-        let slots = slots.take_while(|slot| self.buckets.has_slot(*slot));
-        let occupied = slots.filter(|slot| self.buckets.get(*slot).is_some());
-        (occupied.map(|slot| self.view_at(slot, at)).collect(), next)
+    /// One page of the open buckets: those whose index is in `page`, with rolling buckets refilled up to `at`. Also
+    /// returns the first index of the next page, or `None` if this is the last.
+    pub fn buckets_at(&self, at: Timestamp, page: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
+        let next = if self.buckets.has_entry(page.end.into()) { Some(page.end) } else { None };
+        let entries = page.map(BucketIndex::from).take_while(|bucket| self.buckets.has_entry(*bucket));
+        let open = entries.filter(|bucket| self.buckets.get(*bucket).is_some());
+        (open.map(|bucket| self.view_at(bucket, at)).collect(), next)
     }
 
     /// The outstanding amount of each of a session's leases.
     pub fn outstanding(&self, session: SessionId) -> impl Iterator<Item = (BudgetId, Amount)> {
-        let leases = self.leases_of(session).map(|slot| &self.leases[slot]);
+        let leases = self.leases_of(session).map(|lease_index| &self.leases[lease_index]);
         leases.map(|lease| (self.buckets[lease.bucket].budget, lease.outstanding()))
     }
 
     /// The recalls that a session has not replied to. A session that reconnects may have missed them.
     pub fn recalled(&self, session: SessionId) -> Vec<LeaseNotification> {
-        let is_due = |slot: &u32| {
-            let lease = &self.leases[*slot];
+        let is_due = |lease_index: &LeaseIndex| {
+            let lease = &self.leases[*lease_index];
             matches!(lease.recall, Recall::Requested(_)) && lease.outstanding() > 0
         };
         let due = self.leases_of(session).filter(is_due);
-        due.map(|slot| LeaseNotification {
+        due.map(|lease_index| LeaseNotification {
             session,
-            lease: self.lease_id(slot),
+            lease: self.lease_id(lease_index),
             reason: NotificationReason::Recalled,
         })
         .collect()
     }
 
     /// The view of a bucket at the later time `at`.
-    fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
+    fn view_at(&self, bucket_index: BucketIndex, at: Timestamp) -> BucketView {
         // `mint` refills a rolling bucket. It works on a copy, because a view must not change the state.
-        let mut bucket = self.buckets[slot].clone();
-        bucket.mint(self.rule_of(slot), self.refilled_elsewhere(slot), self.counted(slot), at);
-        self.build_view(slot, &bucket, at)
+        let mut bucket = self.buckets[bucket_index].clone();
+        bucket.mint(
+            self.rule_of(bucket_index),
+            self.refilled_elsewhere(bucket_index),
+            self.counted(bucket_index),
+            at,
+        );
+        self.build_view(bucket_index, &bucket, at)
     }
 
-    fn view(&self, slot: u32) -> BucketView {
-        self.build_view(slot, &self.buckets[slot], self.now)
+    fn view(&self, bucket: BucketIndex) -> BucketView {
+        self.build_view(bucket, &self.buckets[bucket], self.now)
     }
 
-    fn build_view(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
-        let rule = self.rule_of(slot); // The budget, with this bucket's own limit if it has one.
+    fn build_view(&self, bucket_index: BucketIndex, bucket: &Bucket, now: Timestamp) -> BucketView {
+        let rule = self.rule_of(bucket_index); // The budget, with this bucket's own limit if it has one.
         // This moves from `outstanding` to `free`: what regional groups hold but have not leased to a node, minus the
         // advances of unresponsive groups, which may have been spent. It can be negative.
-        let in_groups = self.left_in_groups(slot);
+        let in_groups = self.left_in_groups(bucket_index);
         BucketView {
             name: bucket.name(),
             window: bucket.window,
             limit: BucketLimit::of(rule),
             allowed: bucket.allowed(rule),
             spent: bucket.spent,
-            forfeited: self.forfeited_in(slot),
+            forfeited: self.forfeited_in(bucket_index),
             outstanding: Amount::try_from(i128::from(bucket.outstanding) - in_groups).unwrap_or(0),
             free: bucket.free(rule) + in_groups,
             adjusted: bucket.adjusted,
@@ -183,12 +188,12 @@ impl QuotaState {
     /// The leases of a bucket.
     pub fn leases(&self, name: &BucketName, start: Timestamp) -> Vec<LeaseView> {
         let Some(bucket) = self.find(name, start) else { return Vec::new() };
-        self.bucket_leases(&self.buckets[bucket]).map(|(slot, _)| self.lease_view(slot)).collect()
+        self.bucket_leases(&self.buckets[bucket]).map(|(lease, _)| self.lease_view(lease)).collect()
     }
 
-    fn lease_view(&self, slot: u32) -> LeaseView {
-        let session = self.leases[slot].session;
-        LeaseView { session, record: self.lease_record(slot), fenced: !self.is_active(session) }
+    fn lease_view(&self, lease: LeaseIndex) -> LeaseView {
+        let session = self.leases[lease].session;
+        LeaseView { session, record: self.lease_record(lease), fenced: !self.is_active(session) }
     }
 
     /// A budget's history, as (the sum of its oldest closed windows, each of its recent closed windows).

@@ -287,7 +287,7 @@ fn covered_overrun_restores_the_allowance() {
 #[test]
 fn notification_for_an_unknown_lease_is_ignored() {
     let pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
-    let lease = LeaseId { slot: 9, generation: 9 };
+    let lease = LeaseId { index: 9, generation: 9 };
     for why in [
         crate::quota_state::outcome::NotificationReason::Recalled,
         crate::quota_state::outcome::NotificationReason::Changed,

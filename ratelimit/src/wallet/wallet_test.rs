@@ -73,15 +73,15 @@ impl SmallQuotaState {
     }
 
     fn item(&mut self, item: &Item, at: Timestamp) -> ItemResponse {
-        let slot = match &item.target {
-            Target::Lease(id) => id.slot as usize,
+        let index = match &item.target {
+            Target::Lease(id) => id.index as usize,
             Target::Current(name) => self.lease_of(name, self.window(at).start),
             Target::Share { .. } | Target::Ahead { .. } => panic!("these tests use no shares"),
             Target::Next(_) if self.window_ms == 0 => return ItemResponse::Rejected(Rejected::NoWindow),
             Target::Next(name) => self.lease_of(name, self.window(at).end),
         };
         let is_named = matches!(item.target, Target::Lease(_));
-        let lease = &mut self.leases[slot];
+        let lease = &mut self.leases[index];
         assert!(!lease.closed, "nothing is said of a closed lease: {item:?}");
         if is_named {
             let grows = item.settled >= lease.settled && item.returned >= lease.returned;
@@ -102,11 +102,11 @@ impl SmallQuotaState {
             lease.closed = true;
             return ItemResponse::Closed;
         }
-        self.grant(slot, item, at)
+        self.grant(index, item, at)
     }
 
-    fn grant(&mut self, slot: usize, item: &Item, at: Timestamp) -> ItemResponse {
-        let bucket = self.leases[slot].bucket.clone().expect("leases have buckets");
+    fn grant(&mut self, index: usize, item: &Item, at: Timestamp) -> ItemResponse {
+        let bucket = self.leases[index].bucket.clone().expect("leases have buckets");
         let free = self.limit.saturating_sub(self.used(&bucket));
         let window = self.window(bucket.1);
         let amount = item.want.max(item.need).min(item.need.max(free / 2)).min(free);
@@ -115,11 +115,11 @@ impl SmallQuotaState {
         } else if item.need > free || item.need > 0 && at >= window.end {
             Verdict::Exhausted { until: window.end }
         } else {
-            self.leases[slot].granted += amount;
+            self.leases[index].granted += amount;
             Verdict::Granted
         };
-        let lease = LeaseId { slot: u32::try_from(slot).unwrap(), generation: 1 };
-        let granted = self.leases[slot].granted;
+        let lease = LeaseId { index: u32::try_from(index).unwrap(), generation: 1 };
+        let granted = self.leases[index].granted;
         let covered = 0;
         let recalled = self.recall;
         let scarce = false;
@@ -329,7 +329,7 @@ fn refusals_are_remembered_until_something_changes() {
     }
     assert_eq!(sim.quota_state.applied, before, "nobody was asked");
     sim.quota_state.limit = 200;
-    let lease = LeaseId { slot: 0, generation: 1 };
+    let lease = LeaseId { index: 0, generation: 1 };
     let notification = LeaseNotification {
         session: SESSION,
         lease,
@@ -495,7 +495,7 @@ fn idle_leases_go_back_and_recalled_ones_at_once() {
     let mut sim = Harness::new(1_000, 0);
     let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
     sim.acquire(&local_bucket, 5).expect("there is plenty").settle(&[5], row());
-    let lease = LeaseId { slot: 0, generation: 1 };
+    let lease = LeaseId { index: 0, generation: 1 };
     let notification = LeaseNotification {
         session: SESSION,
         lease,

@@ -33,7 +33,7 @@ const BOTH: Codec<LeaseNotification> = Codec {
 #[test]
 fn an_old_version_is_read_as_the_new_one() {
     let session = SessionId(7);
-    let lease = LeaseId { slot: 300, generation: 2 };
+    let lease = LeaseId { index: 300, generation: 2 };
     let mut old = vec![b'N', 0];
     bytes::append(&v0::Nudge { session, lease }, &mut old);
     let new = LeaseNotification { session, lease, reason: NotificationReason::Recalled };
@@ -52,7 +52,7 @@ fn an_old_version_is_read_as_the_new_one() {
 fn decode_errors_name_the_expected_value() {
     let notification = LeaseNotification {
         session: SessionId(1),
-        lease: LeaseId { slot: 1, generation: 1 },
+        lease: LeaseId { index: 1, generation: 1 },
         reason: NotificationReason::Changed,
     };
     let good = encode_notification(&notification).expect("short");

@@ -145,7 +145,7 @@ fn opened() -> Opened {
 
 /// One of each kind, in their order.
 fn records() -> Vec<Record<'static>> {
-    let lease = LeaseId { slot: 300, generation: 2 };
+    let lease = LeaseId { index: 300, generation: 2 };
     let taken = Part { source: FundingSource::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
     let allowed =
         Part { source: FundingSource::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };

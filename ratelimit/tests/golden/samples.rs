@@ -18,7 +18,7 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-const LEASE: LeaseId = LeaseId { slot: 300, generation: 2 };
+const LEASE: LeaseId = LeaseId { index: 300, generation: 2 };
 
 fn name(name: &str) -> String {
     name.to_owned()

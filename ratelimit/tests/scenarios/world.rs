@@ -239,7 +239,7 @@ impl World {
     }
 
     pub(crate) fn lease_name(&self, lease: LeaseId) -> String {
-        self.replica().lease_names.get(&lease).cloned().unwrap_or_else(|| format!("lease {}", lease.slot))
+        self.replica().lease_names.get(&lease).cloned().unwrap_or_else(|| format!("lease {}", lease.index))
     }
 
     /// `budget/key`, or the budget's name alone.

@@ -36,7 +36,7 @@ fn response_to(up: &WalletMessage) -> LeaderMessage {
 }
 
 fn notification() -> LeaderMessage {
-    let lease = LeaseId { slot: 1, generation: 2 };
+    let lease = LeaseId { index: 1, generation: 2 };
     let reason = NotificationReason::Recalled;
     LeaderMessage::Notification(LeaseNotification { session: SessionId(7), lease, reason })
 }

@@ -55,6 +55,7 @@ pub use self::withheld::MAX_REGIONS;
 use super::QuotaState;
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, Outcome};
+use super::slab::{BucketIndex, LeaseIndex};
 use crate::budget::BudgetId;
 use crate::unit::Amount;
 
@@ -69,7 +70,7 @@ pub(super) struct Regions {
     /// By budget, the reserve of each region.
     reserved: BTreeMap<BudgetId, RegionReserves>,
     /// By bucket, the spend of each region that has a reserve.
-    spent: BTreeMap<u32, BTreeMap<String, Amount>>,
+    spent: BTreeMap<BucketIndex, BTreeMap<String, Amount>>,
     /// Only in the global quota state. A group is identified by its session.
     groups: BTreeMap<SessionId, Group>,
     /// Only in a regional quota state.
@@ -126,18 +127,18 @@ impl Regions {
         self.groups.contains_key(&session)
     }
 
-    /// Drops references to a closed bucket, whose slot may be reused.
-    pub(super) fn forget_bucket(&mut self, slot: u32) {
-        self.spent.remove(&slot);
+    /// Drops references to a closed bucket, whose index may be reused.
+    pub(super) fn forget_bucket(&mut self, bucket: BucketIndex) {
+        self.spent.remove(&bucket);
         for group in self.groups.values_mut() {
-            group.recalled.remove(&slot);
+            group.recalled.remove(&bucket);
         }
     }
 
-    /// Drops references to an ended lease, whose slot may be reused.
-    pub(super) fn forget_lease(&mut self, session: SessionId, slot: u32) {
+    /// Drops references to an ended lease, whose index may be reused.
+    pub(super) fn forget_lease(&mut self, session: SessionId, lease: LeaseIndex) {
         if let Some(group) = self.groups.get_mut(&session) {
-            group.leases.remove(&slot);
+            group.leases.remove(&lease);
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::command::SessionId;
 use crate::quota_state::limits::MAX_NAME_BYTES;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
+use crate::quota_state::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
@@ -49,8 +50,8 @@ impl QuotaState {
     pub fn reserved_elsewhere(&self, name: &BucketName, start: Timestamp, region: &str) -> Amount {
         let Some(reserved) = self.reserved(name.budget) else { return 0 };
         match self.find(name, start) {
-            Some(slot) => {
-                Amount::try_from(self.withheld_from(slot, Some(region)).reserved_unspent).unwrap_or(0)
+            Some(bucket) => {
+                Amount::try_from(self.withheld_from(bucket, Some(region)).reserved_unspent).unwrap_or(0)
             }
             // Nothing is spent in a bucket that is not open, so the reserves are whole.
             None => reserved.iter().filter(|(owner, _)| *owner != region).map(|(_, amount)| amount).sum(),
@@ -77,36 +78,36 @@ impl QuotaState {
         // their reserves, and the denied sessions, for which a smaller reserve may have made room.
         self.regions.reserved.retain(|id, all| !all.is_empty() && self.budgets.contains_key(id));
         self.broadcast_terms(id);
-        for slot in self.buckets_of(id) {
-            self.notify_denied(slot, notifications);
+        for bucket in self.buckets_of(id) {
+            self.notify_denied(bucket, notifications);
         }
         Ok(())
     }
 
     /// The free amount for the session's region. Negative if leases, advances and reserves exceed the balance.
-    pub(in crate::quota_state) fn free_for(&self, slot: u32, session: SessionId) -> i128 {
-        let Withheld { advanced, silent, reserved, .. } = self.withheld(slot, session);
-        self.free(slot) - advanced - silent - reserved
+    pub(in crate::quota_state) fn free_for(&self, bucket: BucketIndex, session: SessionId) -> i128 {
+        let Withheld { advanced, silent, reserved, .. } = self.withheld(bucket, session);
+        self.free(bucket) - advanced - silent - reserved
     }
 
     /// The amount that may be granted to the session now.
-    pub(in crate::quota_state) fn grantable(&self, slot: u32, session: SessionId) -> Amount {
-        self.buckets[slot].grantable(self.free_for(slot, session))
+    pub(in crate::quota_state) fn grantable(&self, bucket: BucketIndex, session: SessionId) -> Amount {
+        self.buckets[bucket].grantable(self.free_for(bucket, session))
     }
 
     /// What is withheld from a session, which depends on its region.
-    pub(in crate::quota_state) fn withheld(&self, slot: u32, session: SessionId) -> Withheld {
+    pub(in crate::quota_state) fn withheld(&self, bucket: BucketIndex, session: SessionId) -> Withheld {
         if self.regions.groups.is_empty() && self.regions.reserved.is_empty() {
             return Withheld::default();
         }
-        self.withheld_from(slot, self.region_of(session))
+        self.withheld_from(bucket, self.region_of(session))
     }
 
     /// What is withheld from the region `requester`. `None` stands for a holder that is in no region.
-    fn withheld_from(&self, slot: u32, requester: Option<&str>) -> Withheld {
-        let bucket = &self.buckets[slot];
+    fn withheld_from(&self, bucket_index: BucketIndex, requester: Option<&str>) -> Withheld {
+        let bucket = &self.buckets[bucket_index];
         let mut withheld = Withheld::default();
-        for (group, amount) in self.unclaimed(slot) {
+        for (group, amount) in self.unclaimed(bucket_index) {
             if self.is_active(group) {
                 withheld.advanced += i128::from(amount);
             } else {
@@ -116,7 +117,7 @@ impl QuotaState {
 
         let mut own = ReserveRest::default();
         for region in self.reserved(bucket.budget).into_iter().flat_map(RegionReserves::keys) {
-            let rest = self.reserve_rest(slot, region);
+            let rest = self.reserve_rest(bucket_index, region);
             if requester == Some(region) {
                 own = rest;
             } else {
@@ -128,7 +129,7 @@ impl QuotaState {
         // Reserves created late in a window may exceed what is left. The requester's own reserve then takes priority,
         // so other regions' reserves are capped at what remains after it. For example, if 100 are free and two regions
         // each have a reserve of 80, only 20 are withheld from either of them.
-        let free = self.free(slot) - withheld.silent;
+        let free = self.free(bucket_index) - withheld.silent;
         let room_now = free - withheld.advanced - i128::from(own.untaken);
         let room_after_recalls = free + i128::from(bucket.outstanding) - i128::from(own.unspent);
         withheld.reserved = withheld.reserved.min(room_now).max(0);
@@ -137,12 +138,12 @@ impl QuotaState {
     }
 
     /// What remains of a region's reserve after the leases and advances that the region already holds.
-    fn reserve_rest(&self, slot: u32, region: &str) -> ReserveRest {
-        let left = self.reserve_left(slot, region);
+    fn reserve_rest(&self, bucket: BucketIndex, region: &str) -> ReserveRest {
+        let left = self.reserve_left(bucket, region);
         let mut rest = ReserveRest { untaken: left, unspent: left };
         let leased =
-            self.bucket_leases(&self.buckets[slot]).map(|(_, lease)| (lease.session, lease.outstanding()));
-        for (holder, amount) in leased.chain(self.unclaimed(slot)) {
+            self.bucket_leases(&self.buckets[bucket]).map(|(_, lease)| (lease.session, lease.outstanding()));
+        for (holder, amount) in leased.chain(self.unclaimed(bucket)) {
             if self.region_of(holder) == Some(region) {
                 rest.untaken = rest.untaken.saturating_sub(amount);
                 if !self.is_active(holder) {
@@ -154,23 +155,23 @@ impl QuotaState {
     }
 
     /// The unspent part of a region's reserve.
-    pub(super) fn reserve_left(&self, slot: u32, region: &str) -> Amount {
+    pub(super) fn reserve_left(&self, bucket: BucketIndex, region: &str) -> Amount {
         let for_region = |amounts: Option<&RegionReserves>| {
             amounts.and_then(|by_region| by_region.get(region)).copied().unwrap_or(0)
         };
-        let reserve = for_region(self.reserved(self.buckets[slot].budget));
-        let spent = for_region(self.regions.spent.get(&slot));
+        let reserve = for_region(self.reserved(self.buckets[bucket].budget));
+        let spent = for_region(self.regions.spent.get(&bucket));
         reserve.saturating_sub(spent)
     }
 
     /// Counts a lease's spend against the reserve of its holder's region.
-    pub(in crate::quota_state) fn spend_reserved(&mut self, lease: u32, amount: Amount) {
-        let slot = self.leases[lease].bucket;
+    pub(in crate::quota_state) fn spend_reserved(&mut self, lease: LeaseIndex, amount: Amount) {
+        let bucket = self.leases[lease].bucket;
         let session = self.leases[lease].session;
-        let Some(reserved) = self.reserved(self.buckets[slot].budget) else { return };
+        let Some(reserved) = self.reserved(self.buckets[bucket].budget) else { return };
         if let Some(region) = self.region_of(session).filter(|region| reserved.contains_key(*region)) {
             let region = region.to_owned();
-            let spent = self.regions.spent.entry(slot).or_default().entry(region).or_default();
+            let spent = self.regions.spent.entry(bucket).or_default().entry(region).or_default();
             *spent = spent.saturating_add(amount);
         }
     }

@@ -26,6 +26,7 @@ use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
 use crate::quota_state::bucket::{Minted, base_capacity};
 use crate::quota_state::rows::{Row, RowKey};
+use crate::quota_state::slab::BucketIndex;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::rolling::BucketPart;
@@ -60,11 +61,11 @@ pub struct GroupState {
     /// advance and the recalls that make room for it.
     is_behind: bool,
     /// One entry per open bucket.
-    buckets: BTreeMap<u32, Borrowed>,
+    buckets: BTreeMap<BucketIndex, Borrowed>,
     /// Buckets with changes that a request is waiting for.
-    urgent: BTreeSet<u32>,
+    urgent: BTreeSet<BucketIndex>,
     /// Buckets with any changes to report.
-    changed: BTreeSet<u32>,
+    changed: BTreeSet<BucketIndex>,
     /// Usage totals for the ledger ("rows") that are not yet reported.
     rows: BTreeMap<RowKey, Row>,
 }
@@ -170,20 +171,20 @@ impl QuotaState {
 
     /// Funds a new bucket with the advance, or with nothing if its window begins after the grant permit has ended. Does
     /// nothing in the global quota state.
-    pub(in crate::quota_state) fn take_advance(&mut self, slot: u32) {
-        let advance = self.advance_of(slot).amount;
+    pub(in crate::quota_state) fn take_advance(&mut self, bucket_index: BucketIndex) {
+        let advance = self.advance_of(bucket_index).amount;
         let Some(group_state) = &mut self.regions.group_state else { return };
-        let bucket = &mut self.buckets[slot];
+        let bucket = &mut self.buckets[bucket_index];
         let advance = if bucket.window.start < group_state.until { advance } else { 0 };
         let state = rolling::Minted { upto: self.now, remainder: 0 };
         bucket.minted = Some(Box::new(Minted { total: advance, state }));
-        group_state.buckets.insert(slot, Borrowed { advance, ..Borrowed::default() });
-        group_state.changed.insert(slot);
+        group_state.buckets.insert(bucket_index, Borrowed { advance, ..Borrowed::default() });
+        group_state.changed.insert(bucket_index);
     }
 
     /// The group's advance on a bucket. A bucket whose override is below the budget's limit has none.
-    fn advance_of(&self, slot: u32) -> Advance {
-        let bucket = &self.buckets[slot];
+    fn advance_of(&self, bucket_index: BucketIndex) -> Advance {
+        let bucket = &self.buckets[bucket_index];
         match self.group_state() {
             Some(group_state) if !self.budgets[&bucket.budget].is_reduced(&bucket.key) => {
                 group_state.advance(bucket.budget)
@@ -194,10 +195,10 @@ impl QuotaState {
 
     /// What the group tries to hold of a bucket that is in use. This is the budget's advance, scaled down if an
     /// override lowers the bucket's capacity: half the capacity gives half the advance.
-    fn stock_level(&self, slot: u32) -> Amount {
-        let budget = self.buckets[slot].budget;
+    fn stock_level(&self, bucket: BucketIndex) -> Amount {
+        let budget = self.buckets[bucket].budget;
         let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
-        let bucket_capacity = base_capacity(self.rule_of(slot));
+        let bucket_capacity = base_capacity(self.rule_of(bucket));
         let budget_capacity = base_capacity(&self.budgets[&budget].budget);
         if bucket_capacity >= budget_capacity {
             return advance;
@@ -217,22 +218,22 @@ impl QuotaState {
     ///
     /// The group refills only spend that it has not reported. The global quota state still counts that amount as leased
     /// and does not refill it, so the two together never exceed the burst.
-    pub(in crate::quota_state) fn refill(&mut self, slot: u32) {
-        if self.refills_itself(slot) {
-            self.refill_fast(slot);
+    pub(in crate::quota_state) fn refill(&mut self, bucket_index: BucketIndex) {
+        if self.refills_itself(bucket_index) {
+            self.refill_fast(bucket_index);
             return;
         }
 
-        let rate = self.advance_of(slot).rate;
+        let rate = self.advance_of(bucket_index).rate;
         let Some(group_state) = &mut self.regions.group_state else { return };
-        let bucket = &mut self.buckets[slot];
+        let bucket = &mut self.buckets[bucket_index];
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
         let disconnected_at = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
         if self.now <= disconnected_at || group_state.is_grant_permit_expired(self.now) {
             return;
         }
         let Some(minted) = &mut bucket.minted else { return };
-        let Some(borrowed) = group_state.buckets.get_mut(&slot) else { return };
+        let Some(borrowed) = group_state.buckets.get_mut(&bucket_index) else { return };
 
         // The time before the disconnection earns nothing, because the global quota state refilled for it.
         minted.state.upto = minted.state.upto.max(disconnected_at);
@@ -249,18 +250,18 @@ impl QuotaState {
     }
 
     /// Whether the group refills its part of the bucket even while it is connected. See `shares`.
-    fn refills_itself(&self, slot: u32) -> bool {
-        self.rules.is_some() && self.refill_of(slot).is_fast_rolling()
+    fn refills_itself(&self, bucket: BucketIndex) -> bool {
+        self.rules.is_some() && self.refill_of(bucket).is_fast_rolling()
     }
 
     /// Refills a bucket that fills within seconds. The group's part of it is what the group has not leased out, plus
     /// the spend that it may refill. That part refills in proportion to its size: a fifth of the burst gets a fifth of
     /// the rate.
-    fn refill_fast(&mut self, slot: u32) {
+    fn refill_fast(&mut self, bucket_index: BucketIndex) {
         // `headroom` is the most that this refill may add. `capacity` is the size of the group's part.
-        let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(slot) };
-        let capacity = headroom.saturating_add(self.unlent(slot));
-        let bucket = &mut self.buckets[slot];
+        let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(bucket_index) };
+        let capacity = headroom.saturating_add(self.unlent(bucket_index));
+        let bucket = &mut self.buckets[bucket_index];
         let rule = self.budgets[&bucket.budget].rule(&bucket.key);
         let Window::Rolling(rolling) = &rule.window else { return };
         let Some(minted) = &mut bucket.minted else { return };
@@ -268,81 +269,81 @@ impl QuotaState {
         let part = BucketPart { limit: rule.limit, capacity };
         let fresh = rolling.mint_for(part, &mut minted.state, self.now, headroom);
         minted.total += fresh;
-        self.report_refilled(slot, fresh);
+        self.report_refilled(bucket_index, fresh);
     }
 
     /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
-    pub(in crate::quota_state) fn unrefilled(&self, slot: u32) -> Amount {
-        let borrowed = self.group_state().and_then(|group_state| group_state.buckets.get(&slot));
+    pub(in crate::quota_state) fn unrefilled(&self, bucket: BucketIndex) -> Amount {
+        let borrowed = self.group_state().and_then(|group_state| group_state.buckets.get(&bucket));
         match borrowed {
-            Some(borrowed) if self.is_rolling(slot) => {
-                self.buckets[slot].spent - borrowed.spent - borrowed.refilled
+            Some(borrowed) if self.is_rolling(bucket) => {
+                self.buckets[bucket].spent - borrowed.spent - borrowed.refilled
             }
             Some(_) | None => 0,
         }
     }
 
     /// In a regional quota state, adds a refill by the group or by one of its nodes to the next report.
-    pub(in crate::quota_state) fn report_refilled(&mut self, slot: u32, amount: Amount) {
+    pub(in crate::quota_state) fn report_refilled(&mut self, bucket: BucketIndex, amount: Amount) {
         if self.group_state().is_some() {
-            self.borrowed_mut(slot).refilled += amount;
+            self.borrowed_mut(bucket).refilled += amount;
         }
     }
 
     /// Includes a bucket in the next report, and makes that report due.
-    pub(in crate::quota_state) fn mark_urgent(&mut self, slot: u32) {
-        self.group_state_mut().urgent.insert(slot);
+    pub(in crate::quota_state) fn mark_urgent(&mut self, bucket: BucketIndex) {
+        self.group_state_mut().urgent.insert(bucket);
     }
 
     /// Marks a bucket as changed for the next report, and returns any surplus to the global quota state.
-    pub(in crate::quota_state) fn mark_changed(&mut self, slot: u32) {
+    pub(in crate::quota_state) fn mark_changed(&mut self, bucket: BucketIndex) {
         let now = self.now;
         // During a recall, pass on what nodes have returned.
-        if let Some(recall) = self.borrowed_mut(slot).recalled
+        if let Some(recall) = self.borrowed_mut(bucket).recalled
             && now < recall.until
         {
-            self.return_to_global(slot, self.unlent(slot), recall.keep);
+            self.return_to_global(bucket, self.unlent(bucket), recall.keep);
         }
         // If the group holds a share of the global bucket, return what exceeds its size.
-        if let Some(share) = self.shares.borrowed(slot) {
-            self.return_to_global(slot, self.unlent(slot), share.size);
+        if let Some(share) = self.shares.borrowed(bucket) {
+            self.return_to_global(bucket, self.unlent(bucket), share.size);
         }
         // Report at once if the bucket runs low, unless the global quota state is known to have nothing to lend.
-        if self.restock_amount(slot) > 0
-            && self.current_availability(slot).is_none_or(|availability| availability.soon > 0)
+        if self.restock_amount(bucket) > 0
+            && self.current_availability(bucket).is_none_or(|availability| availability.soon > 0)
         {
-            self.group_state_mut().urgent.insert(slot);
+            self.group_state_mut().urgent.insert(bucket);
         }
-        self.group_state_mut().changed.insert(slot);
+        self.group_state_mut().changed.insert(bucket);
     }
 
     /// Withdraws up to `max` from the bucket, to be reported as returned. At least `keep` stays in the region, counting
     /// both the group's own amount and its nodes' leases.
-    fn return_to_global(&mut self, slot: u32, max: Amount, keep: Amount) {
-        let in_region = self.unlent(slot) + self.buckets[slot].outstanding;
+    fn return_to_global(&mut self, bucket: BucketIndex, max: Amount, keep: Amount) {
+        let in_region = self.unlent(bucket) + self.buckets[bucket].outstanding;
         let amount = max.min(in_region.saturating_sub(keep));
         if amount == 0 {
             return;
         }
 
-        let Some(minted) = &mut self.buckets[slot].minted else { return };
+        let Some(minted) = &mut self.buckets[bucket].minted else { return };
         minted.total -= amount;
-        let borrowed = self.borrowed_mut(slot);
+        let borrowed = self.borrowed_mut(bucket);
         borrowed.returned += amount;
         borrowed.returned_ever = borrowed.returned_ever.saturating_add(amount);
-        self.group_state_mut().urgent.insert(slot);
+        self.group_state_mut().urgent.insert(bucket);
     }
 
     /// The part of a bucket that the group holds and has not leased to a node.
-    fn unlent(&self, slot: u32) -> Amount {
-        Amount::try_from(self.free(slot)).unwrap_or(0)
+    fn unlent(&self, bucket: BucketIndex) -> Amount {
+        Amount::try_from(self.free(bucket)).unwrap_or(0)
     }
 
     fn group_state_mut(&mut self) -> &mut GroupState {
         self.regions.group_state.get_or_insert_default()
     }
 
-    fn borrowed_mut(&mut self, slot: u32) -> &mut Borrowed {
-        self.group_state_mut().buckets.entry(slot).or_default()
+    fn borrowed_mut(&mut self, bucket: BucketIndex) -> &mut Borrowed {
+        self.group_state_mut().buckets.entry(bucket).or_default()
     }
 }

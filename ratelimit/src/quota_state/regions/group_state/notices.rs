@@ -16,6 +16,7 @@ use crate::budget::{Budget, BudgetId};
 use crate::overrides::Overrides;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
+use crate::quota_state::slab::BucketIndex;
 use crate::quota_state::{BudgetEntry, QuotaState};
 use crate::time::Timestamp;
 use crate::unit::Amount;
@@ -31,7 +32,7 @@ struct NoticeChanges {
     /// The budgets with open buckets whose terms have changed.
     budgets: BTreeSet<BudgetId>,
     /// The buckets of which the group has received a new share.
-    resized_buckets: BTreeSet<u32>,
+    resized_buckets: BTreeSet<BucketIndex>,
 }
 
 /// What the global quota state adds to one of the group's buckets.
@@ -66,8 +67,8 @@ impl QuotaState {
         }
 
         // `notify_denied` also divides the group's new share among its nodes.
-        for slot in changes.resized_buckets {
-            self.notify_denied(slot, notifications);
+        for bucket in changes.resized_buckets {
+            self.notify_denied(bucket, notifications);
         }
         if !changes.budgets.is_empty() {
             self.apply_changed_terms(&changes.budgets, notifications);
@@ -100,26 +101,27 @@ impl QuotaState {
             }
             NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
             NoticeKind::Lent { bucket, window, granted, covered, availability } => {
-                if let Some(slot) = self.find(bucket, window.start) {
+                if let Some(bucket_index) = self.find(bucket, window.start) {
                     let loan = Loan { granted: *granted, covered: *covered };
-                    self.apply_grant(slot, loan, *availability, notifications);
+                    self.apply_grant(bucket_index, loan, *availability, notifications);
                 }
             }
             NoticeKind::Recall { bucket, window, urgency, keep } => {
                 // Opening the bucket takes the advance, so that the group can claim it and return a part of it.
-                let slot = self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window));
-                if let Some(slot) = slot {
-                    self.apply_recall(slot, *urgency, *keep, notifications);
+                let bucket_index =
+                    self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window));
+                if let Some(bucket_index) = bucket_index {
+                    self.apply_recall(bucket_index, *urgency, *keep, notifications);
                 }
             }
             NoticeKind::Close => self.group_state_mut().is_closing = true,
             NoticeKind::Rules(rules) => self.rules = Some(*rules),
             NoticeKind::Share { bucket, window, share } => {
-                if let Some(slot) = self.find(bucket, window.start)
-                    && self.has_shares(slot)
+                if let Some(bucket_index) = self.find(bucket, window.start)
+                    && self.has_shares(bucket_index)
                 {
-                    self.shares.set_borrowed(slot, *share);
-                    changes.resized_buckets.insert(slot);
+                    self.shares.set_borrowed(bucket_index, *share);
+                    changes.resized_buckets.insert(bucket_index);
                 }
             }
         }
@@ -158,19 +160,22 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
-        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+        for bucket_index in open.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
             // The availability was computed for the old terms.
-            self.borrowed_mut(slot).availability = None;
+            self.borrowed_mut(bucket_index).availability = None;
             // A smaller advance also applies to open buckets. The group returns what exceeds its new target level,
             // unless a node is waiting for a grant, or shares determine how much the group holds.
-            if self.rules.is_some() && self.buckets[slot].denied == 0 && !self.has_shares(slot) {
-                let surplus = self.unlent(slot).saturating_sub(self.stock_level(slot));
-                self.return_to_global(slot, surplus, 0);
+            if self.rules.is_some()
+                && self.buckets[bucket_index].denied == 0
+                && !self.has_shares(bucket_index)
+            {
+                let surplus = self.unlent(bucket_index).saturating_sub(self.stock_level(bucket_index));
+                self.return_to_global(bucket_index, surplus, 0);
             }
             // The new definition may extend the calendar, end the budget, or allow a request that was denied.
-            self.resolve_window_end(slot);
-            self.close_if_over(slot);
-            self.notify_all_denied(slot, notifications);
+            self.resolve_window_end(bucket_index);
+            self.close_if_over(bucket_index);
+            self.notify_all_denied(bucket_index, notifications);
         }
     }
 
@@ -200,15 +205,15 @@ impl QuotaState {
     /// Adds a loan to a bucket, stores the new availability, and notifies or recalls nodes accordingly.
     fn apply_grant(
         &mut self,
-        slot: u32,
+        bucket: BucketIndex,
         Loan { granted, covered }: Loan,
         availability: Availability,
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let now = self.now;
         let confirmed_reports = self.group_state_mut().confirmed_reports;
-        let before = self.current_availability(slot);
-        let borrowed = self.borrowed_mut(slot);
+        let before = self.current_availability(bucket);
+        let borrowed = self.borrowed_mut(bucket);
         // A grant that arrives before the bucket's claim is confirmed belongs to an earlier lease on the same bucket.
         // The group has closed that lease, which returns the grant too.
         let is_claim_confirmed = borrowed.claimed_in.is_some_and(|report| report <= confirmed_reports);
@@ -220,7 +225,7 @@ impl QuotaState {
         if granted > 0 {
             borrowed.recalled = None;
         }
-        if let Some(minted) = &mut self.buckets[slot].minted {
+        if let Some(minted) = &mut self.buckets[bucket].minted {
             minted.total = minted.total.saturating_add(granted).saturating_add(covered);
         }
 
@@ -229,15 +234,15 @@ impl QuotaState {
             before.capacity < availability.capacity || before.silent > availability.silent
         });
         if may_denials_be_stale {
-            self.notify_all_denied(slot, notifications);
+            self.notify_all_denied(bucket, notifications);
         }
         // The global bucket is too low to restock the group. Recall the nodes' leases, because only amounts that no
         // node holds can be moved between regions.
-        if availability.soon < self.restock_amount(slot) {
-            self.recall(slot, None, notifications);
+        if availability.soon < self.restock_amount(bucket) {
+            self.recall(bucket, None, notifications);
         }
         if granted > 0 {
-            self.notify_denied(slot, notifications);
+            self.notify_denied(bucket, notifications);
         }
     }
 
@@ -245,18 +250,18 @@ impl QuotaState {
     /// recall and the less the group uses the bucket, the more it gives back. At least `keep` stays in the region.
     fn apply_recall(
         &mut self,
-        slot: u32,
+        bucket: BucketIndex,
         urgency: Urgency,
         keep: Amount,
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let now = self.now;
-        let unlent = self.unlent(slot);
+        let unlent = self.unlent(bucket);
         // `Owed` means that the global bucket is overdrawn. Such a recall has no deadline, because a node that is down
         // returns its lease much later, and the group must not lend that amount again. The exception is a bucket that
         // fills within seconds, where such a lease counts as spent instead.
-        let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(slot);
-        let borrowed = self.borrowed_mut(slot);
+        let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(bucket);
+        let borrowed = self.borrowed_mut(bucket);
         let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
         // Do not ask for the returned amount again right away.
         borrowed.quiet_until = now.plus(TOP_UP_MS);
@@ -275,9 +280,9 @@ impl QuotaState {
                 unlent
             }
         };
-        self.return_to_global(slot, amount, keep);
+        self.return_to_global(bucket, amount, keep);
         if urgency != Urgency::None {
-            self.recall(slot, None, notifications);
+            self.recall(bucket, None, notifications);
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};
 use crate::quota_state::outcome::Verdict;
 use crate::quota_state::regions::messages::{Availability, Urgency};
+use crate::quota_state::slab::BucketIndex;
 use crate::unit::Amount;
 use crate::window::{Minted, Window};
 
@@ -19,9 +20,9 @@ const AVAILABILITY_TTL_MS: u64 = 15_000;
 impl QuotaState {
     /// Records that a node requested a grant from the bucket. This also resets the backoff (`pause_ms`) between the
     /// group's requests for more.
-    pub(in crate::quota_state) fn mark_used(&mut self, slot: u32) {
+    pub(in crate::quota_state) fn mark_used(&mut self, bucket: BucketIndex) {
         let now = self.now;
-        let own = self.borrowed_mut(slot);
+        let own = self.borrowed_mut(bucket);
         own.used_at = now;
         own.pause_ms = 0;
         // Local demand ends a recall, unless the global bucket is overdrawn (`Owed`).
@@ -35,27 +36,27 @@ impl QuotaState {
     /// returned their leases.
     pub(in crate::quota_state) fn refuse_borrowed(
         &mut self,
-        slot: u32,
+        bucket: BucketIndex,
         request: GrantRequest,
         local: Shortfall,
     ) -> Decision {
         let now = self.now;
-        let own = self.borrowed_mut(slot);
+        let own = self.borrowed_mut(bucket);
         own.smallest_new_denial =
             Some(own.smallest_new_denial.map_or(request.need, |smallest| smallest.min(request.need)));
 
-        if let Some(verdict) = self.final_denial(slot, request, local) {
+        if let Some(verdict) = self.final_denial(bucket, request, local) {
             return Decision::Deny(verdict);
         }
         let verdict = if self.group_state_mut().is_partitioned(now) {
             // The group is cut off. The request can wait only if its own nodes hold enough, or it will refill enough.
-            let has_enough_in_region = local.missing == 0 || self.can_refill(slot, local.missing);
+            let has_enough_in_region = local.missing == 0 || self.can_refill(bucket, local.missing);
             if has_enough_in_region { Verdict::Held } else { Verdict::Unreachable }
         } else {
             // Unlike `local.missing`, this is what the group lacks right now, before any node has returned anything.
-            let lacking = request.need.saturating_sub(self.unlent(slot));
+            let lacking = request.need.saturating_sub(self.unlent(bucket));
             // The amount exists. Unless it is known to be in use, the global quota state can probably lend it.
-            let is_in_use = self.current_availability(slot).is_some_and(|global| lacking > global.soon);
+            let is_in_use = self.current_availability(bucket).is_some_and(|global| lacking > global.soon);
             if is_in_use { Verdict::Held } else { Verdict::Wait }
         };
 
@@ -65,13 +66,13 @@ impl QuotaState {
 
         // `Wait` (the amount can be fetched) and `Held` (it comes back as running requests end) are temporary, so for
         // both the group asks for more at once and recalls its nodes' leases.
-        self.mark_urgent(slot);
+        self.mark_urgent(bucket);
         if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
     }
 
     /// The denial of a request that the global quota state is known to be unable to help with.
-    fn final_denial(&self, slot: u32, request: GrantRequest, local: Shortfall) -> Option<Verdict> {
-        let global = self.current_availability(slot)?;
+    fn final_denial(&self, bucket: BucketIndex, request: GrantRequest, local: Shortfall) -> Option<Verdict> {
+        let global = self.current_availability(bucket)?;
         // `need` is only what the node asks for on top of the unreserved balance that it has (`idle`).
         let request_size = request.need.saturating_add(local.idle);
         if request_size > global.capacity {
@@ -79,18 +80,18 @@ impl QuotaState {
         }
         // The bucket would lack the amount even if every holder in every region returned its part.
         if local.missing > global.at_best {
-            return Some(self.exhausted(slot, local, global));
+            return Some(self.exhausted(bucket, local, global));
         }
         None
     }
 
     /// The denial of a request that neither the group nor the global quota state can pay for.
-    fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
-        let bucket = &self.buckets[slot];
+    fn exhausted(&self, bucket_index: BucketIndex, local: Shortfall, global: Availability) -> Verdict {
+        let bucket = &self.buckets[bucket_index];
         // What would be missing even if the global quota state lent all that it could.
         let missing = local.missing - global.at_best;
         let now = self.now;
-        let rule = self.rule_of(slot);
+        let rule = self.rule_of(bucket_index);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
                 // When `missing` will have been refilled, counting from now. `Minted` is the refill's starting point.
@@ -105,18 +106,19 @@ impl QuotaState {
 
     /// Whether `missing` will be refilled locally, without the global quota state. The group must have that much spend
     /// left to refill, and either always refill this bucket itself or have a part of its rate.
-    fn can_refill(&self, slot: u32, missing: Amount) -> bool {
-        missing <= self.unrefilled(slot) && (self.refills_itself(slot) || self.advance_of(slot).rate > 0)
+    fn can_refill(&self, bucket: BucketIndex, missing: Amount) -> bool {
+        missing <= self.unrefilled(bucket)
+            && (self.refills_itself(bucket) || self.advance_of(bucket).rate > 0)
     }
 
     /// The most that the global quota state could still lend, if known.
-    pub(in crate::quota_state) fn global_remaining(&self, slot: u32) -> Option<Amount> {
-        self.current_availability(slot).map(|global| global.at_best)
+    pub(in crate::quota_state) fn global_remaining(&self, bucket: BucketIndex) -> Option<Amount> {
+        self.current_availability(bucket).map(|global| global.at_best)
     }
 
     /// The last availability from the global quota state, plus what was returned and refilled since.
-    pub(super) fn current_availability(&self, slot: u32) -> Option<Availability> {
-        let own = self.group_state()?.buckets.get(&slot)?;
+    pub(super) fn current_availability(&self, bucket: BucketIndex) -> Option<Availability> {
+        let own = self.group_state()?.buckets.get(&bucket)?;
         let (at, global) = own.availability?;
         if self.now.since(at) >= AVAILABILITY_TTL_MS {
             return None;
@@ -125,7 +127,7 @@ impl QuotaState {
         // Both are running totals, so the difference is what the group has returned since the availability was
         // computed.
         let returned = own.returned_ever.saturating_sub(global.returned);
-        let rule = self.rule_of(slot);
+        let rule = self.rule_of(bucket);
         // What a rolling bucket has refilled ("minted") between `at` and now, up to its burst.
         let more = match &rule.window {
             Window::Rolling(rolling) => {

@@ -15,6 +15,7 @@ use crate::quota_state::bucket::base_capacity;
 use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
 use crate::quota_state::regions::messages::{BucketDelta, BucketRequest, Report};
 use crate::quota_state::rows::{Row, RowKey};
+use crate::quota_state::slab::BucketIndex;
 use crate::unit::Amount;
 
 /// Max total length of the names in one report's rows.
@@ -30,12 +31,12 @@ impl QuotaState {
         let mut deltas = Vec::new();
         while deltas.len() < MAX_ITEMS {
             let group_state = self.group_state_mut();
-            let Some(slot) = group_state.urgent.pop_first().or_else(|| group_state.changed.pop_first())
+            let Some(bucket) = group_state.urgent.pop_first().or_else(|| group_state.changed.pop_first())
             else {
                 break;
             };
-            group_state.changed.remove(&slot);
-            deltas.push(self.bucket_delta(slot));
+            group_state.changed.remove(&bucket);
+            deltas.push(self.bucket_delta(bucket));
         }
         let rows = self.take_unreported_rows();
         let now = self.now;
@@ -69,21 +70,21 @@ impl QuotaState {
 
     /// What has changed in a bucket since the last report. Marks those changes as reported, and closes the bucket if
     /// the delta's request is `Close`.
-    fn bucket_delta(&mut self, slot: u32) -> BucketDelta {
-        let request = self.take_bucket_request(slot);
-        let unlent = self.unlent(slot);
+    fn bucket_delta(&mut self, bucket_index: BucketIndex) -> BucketDelta {
+        let request = self.take_bucket_request(bucket_index);
+        let unlent = self.unlent(bucket_index);
         let sequence = self.group_state_mut().confirmed_reports + 1;
         // The amount by which the bucket is overdrawn, or 0.
-        let deficit = Amount::try_from(-self.free(slot)).unwrap_or(0);
+        let deficit = Amount::try_from(-self.free(bucket_index)).unwrap_or(0);
         // The part of the spend that is the balance of lost nodes' leases.
-        let forfeited = self.forfeited_in(slot);
-        let bucket = &self.buckets[slot];
+        let forfeited = self.forfeited_in(bucket_index);
+        let bucket = &self.buckets[bucket_index];
         let window = bucket.window;
         let total_spent = bucket.spent;
         let bucket = bucket.name();
         let now = self.now;
 
-        let borrowed = self.borrowed_mut(slot);
+        let borrowed = self.borrowed_mut(bucket_index);
         let newly_spent = total_spent - borrowed.spent;
         let newly_forfeited = forfeited - borrowed.forfeited;
         borrowed.spent = total_spent;
@@ -107,48 +108,52 @@ impl QuotaState {
         };
         borrowed.claimed_in.get_or_insert(sequence);
         if request == BucketRequest::Close {
-            self.group_state_mut().buckets.remove(&slot);
-            self.close(slot);
+            self.group_state_mut().buckets.remove(&bucket_index);
+            self.close(bucket_index);
         }
         delta
     }
 
     /// Decides what the group asks of the global quota state for a bucket. This consumes the bucket's new denials, and
     /// ends its share unless the group asks for one.
-    fn take_bucket_request(&mut self, slot: u32) -> BucketRequest {
-        let smallest_new_denial = self.borrowed_mut(slot).smallest_new_denial.take();
+    fn take_bucket_request(&mut self, bucket_index: BucketIndex) -> BucketRequest {
+        let smallest_new_denial = self.borrowed_mut(bucket_index).smallest_new_denial.take();
 
         // If nodes hold shares, the group asks for one share that covers them all. The exception is a denied amount
         // that may exceed the bucket's capacity. Only the response to `More` says whether it can ever be granted, and
         // the node needs that to give its client a final refusal.
-        let capacity = base_capacity(self.rule_of(slot));
+        let capacity = base_capacity(self.rule_of(bucket_index));
         let may_exceed_capacity = smallest_new_denial.is_some_and(|amount| amount > capacity);
-        let share_demand = if may_exceed_capacity { None } else { self.total_demand(slot) };
+        let share_demand = if may_exceed_capacity { None } else { self.total_demand(bucket_index) };
         if share_demand.is_none() {
-            self.shares.forget_bucket(slot);
+            self.shares.forget_bucket(bucket_index);
         }
 
-        let bucket = &self.buckets[slot];
+        let bucket = &self.buckets[bucket_index];
         let is_over = bucket.window.end <= self.now || self.budgets[&bucket.budget].deleted;
         let is_leased = bucket.leases > 0;
         if is_over {
             return if is_leased { BucketRequest::Nothing } else { BucketRequest::Close };
         }
         if !is_leased {
-            return self.idle_request(slot);
+            return self.idle_request(bucket_index);
         }
         if let Some(demand) = share_demand {
-            return BucketRequest::Share { demand, need: self.total_need(slot) };
+            return BucketRequest::Share { demand, need: self.total_need(bucket_index) };
         }
 
-        self.request_for_more(slot, smallest_new_denial)
+        self.request_for_more(bucket_index, smallest_new_denial)
     }
 
     /// Asks for a restock, and for what the denied requests lack: `need` serves all of them, and `min_need` the
     /// smallest.
-    fn request_for_more(&mut self, slot: u32, smallest_new_denial: Option<Amount>) -> BucketRequest {
-        let bucket = &self.buckets[slot];
-        let free = self.free(slot); // Negative if the bucket is overdrawn.
+    fn request_for_more(
+        &mut self,
+        bucket_index: BucketIndex,
+        smallest_new_denial: Option<Amount>,
+    ) -> BucketRequest {
+        let bucket = &self.buckets[bucket_index];
+        let free = self.free(bucket_index); // Negative if the bucket is overdrawn.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let total_denied =
             self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
@@ -158,7 +163,7 @@ impl QuotaState {
             // There was no new denial, and earlier ones have been reported.
             None => (0, 0),
         };
-        let want = self.restock_amount(slot);
+        let want = self.restock_amount(bucket_index);
         if want == 0 && need == 0 {
             return BucketRequest::Nothing;
         }
@@ -169,12 +174,12 @@ impl QuotaState {
     ///
     /// The group takes a full advance whenever it opens a bucket. It may therefore close the bucket only while it holds
     /// a full advance, or reopening would create quota. Until then, it asks for top-ups, with a backoff.
-    fn idle_request(&mut self, slot: u32) -> BucketRequest {
+    fn idle_request(&mut self, bucket: BucketIndex) -> BucketRequest {
         let now = self.now;
-        let unlent = self.unlent(slot);
-        let end = self.buckets[slot].window.end;
-        let missing = self.advance_of(slot).amount.saturating_sub(unlent);
-        let borrowed = self.borrowed_mut(slot);
+        let unlent = self.unlent(bucket);
+        let end = self.buckets[bucket].window.end;
+        let missing = self.advance_of(bucket).amount.saturating_sub(unlent);
+        let borrowed = self.borrowed_mut(bucket);
         // Do not close the bucket in the report that claims it, because the global quota state may be
         // sending a larger advance, which the group does not hold yet.
         if missing == 0 && borrowed.claimed_in.is_some() {
@@ -187,18 +192,18 @@ impl QuotaState {
         }
         // Look at the bucket again: at once if it only waits for its claim, and otherwise when the backoff ends.
         let next_check = if missing == 0 { now } else { borrowed.quiet_until };
-        self.schedule_check(slot, next_check.min(end));
+        self.schedule_check(bucket, next_check.min(end));
         if is_due { BucketRequest::TopUp(missing) } else { BucketRequest::Nothing }
     }
 
     /// The amount that brings a bucket in use back to its target level, which is normally a full advance. It is 0 until
     /// less than three quarters of that level are left, and for a bucket with shares, whose demand sets its size.
-    pub(super) fn restock_amount(&mut self, slot: u32) -> Amount {
+    pub(super) fn restock_amount(&mut self, bucket: BucketIndex) -> Amount {
         let now = self.now;
-        let unlent = self.unlent(slot);
-        let level = self.stock_level(slot);
-        let is_wanted = now.since(self.borrowed_mut(slot).used_at) < WANTED_MS;
+        let unlent = self.unlent(bucket);
+        let level = self.stock_level(bucket);
+        let is_wanted = now.since(self.borrowed_mut(bucket).used_at) < WANTED_MS;
         let is_low = unlent < level - level / 4;
-        if is_wanted && is_low && !self.has_shares(slot) { level - unlent } else { 0 }
+        if is_wanted && is_low && !self.has_shares(bucket) { level - unlent } else { 0 }
     }
 }

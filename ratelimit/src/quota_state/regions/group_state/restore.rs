@@ -11,6 +11,7 @@ use crate::quota_state::command::SessionId;
 use crate::quota_state::forfeits::Forfeit;
 use crate::quota_state::regions::SKEW_MS;
 use crate::quota_state::regions::messages::{RegionCommand, RestoredForfeit};
+use crate::quota_state::slab::BucketIndex;
 
 /// Max restored forfeits that wait for a confirmation, which keeps their command small enough for the log.
 const MAX_UNCONFIRMED: usize = 10_000;
@@ -33,11 +34,15 @@ impl QuotaState {
         Some(RegionCommand::RestoreForfeits { group, report, forfeits })
     }
 
-    /// Takes back the part of a forfeit that the group has already reported for the bucket with the index `slot`.
+    /// Takes back the part of a forfeit that the group has already reported for a bucket.
     /// Returns `false`, and leaves the forfeit reported, if too many restores are waiting for a confirmation.
-    pub(in crate::quota_state) fn unreport_forfeit(&mut self, slot: u32, forfeit: Forfeit) -> bool {
+    pub(in crate::quota_state) fn unreport_forfeit(
+        &mut self,
+        bucket_index: BucketIndex,
+        forfeit: Forfeit,
+    ) -> bool {
         // `borrowed` has the bucket's totals as of the last report.
-        let unreported = self.forfeited_in(slot) - self.borrowed_mut(slot).forfeited;
+        let unreported = self.forfeited_in(bucket_index) - self.borrowed_mut(bucket_index).forfeited;
         let reported = forfeit.amount.saturating_sub(unreported);
         if reported == 0 {
             return true;
@@ -45,14 +50,14 @@ impl QuotaState {
         if self.forfeits.unconfirmed.len() >= MAX_UNCONFIRMED {
             return false;
         }
-        let borrowed = self.borrowed_mut(slot);
+        let borrowed = self.borrowed_mut(bucket_index);
         borrowed.spent -= reported;
         borrowed.forfeited -= reported;
 
         // A report that is already drafted may have been applied, so this waits for the one after it.
         let group_state = self.group_state_mut();
         let drafted_reports = group_state.confirmed_reports + u64::from(group_state.report.is_some());
-        let bucket = &self.buckets[slot];
+        let bucket = &self.buckets[bucket_index];
         // The global quota state compares the time with its own, and the group's clock may be ahead of that.
         let at = forfeit.at.minus(SKEW_MS);
         let restored = RestoredForfeit {

@@ -26,6 +26,7 @@ use crate::overrides::Definition;
 use crate::quota_state::bucket::Bucket;
 use crate::quota_state::command::SessionId;
 use crate::quota_state::regions::messages::{Advance, NoticeKind, Urgency};
+use crate::quota_state::slab::BucketIndex;
 use crate::quota_state::{BudgetEntry, QuotaState};
 use crate::unit::Amount;
 use crate::window::Refill;
@@ -57,16 +58,19 @@ impl AdvanceState {
 
 impl QuotaState {
     /// The advances that groups may have taken from a bucket, but have not claimed yet.
-    pub(in crate::quota_state) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
-        let bucket = &self.buckets[slot];
+    pub(in crate::quota_state) fn unclaimed(
+        &self,
+        bucket_index: BucketIndex,
+    ) -> impl Iterator<Item = (SessionId, Amount)> {
+        let bucket = &self.buckets[bucket_index];
         self.groups().iter().filter_map(move |(id, group)| {
             let amount = group.advances.get(&bucket.budget)?.withheld.amount;
             // A group cannot take an advance if its grant permit ends before the window begins, or if an override has
             // lowered the bucket's limit (see `exemptions`). A group with a lease on the bucket has already claimed it.
             let is_unclaimed = amount > 0
                 && bucket.window.start < group.until
-                && self.lease_of(*id, slot).is_none()
-                && !self.is_exempt(*id, slot);
+                && self.lease_of(*id, bucket_index).is_none()
+                && !self.is_exempt(*id, bucket_index);
             is_unclaimed.then_some((*id, amount))
         })
     }
@@ -165,9 +169,9 @@ impl QuotaState {
         if self.rules.is_none() || !self.budgets.values().any(may_have_fast_buckets) {
             return;
         }
-        let fast = self.buckets.iter().filter(|(slot, _)| self.refill_of(*slot).is_fast_rolling());
-        for slot in fast.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            self.mint(slot);
+        let fast = self.buckets.iter().filter(|(bucket, _)| self.refill_of(*bucket).is_fast_rolling());
+        for bucket in fast.map(|(bucket, _)| bucket).collect::<Vec<_>>() {
+            self.mint(bucket);
         }
     }
 
@@ -301,11 +305,11 @@ impl QuotaState {
     /// open it first, with the old one. A recall with `Urgency::None` makes it do that, and takes nothing back.
     fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
         let matching = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
-        for slot in matching.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            let lacks_room = self.free_for(slot, id) < 0;
+        for bucket_index in matching.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
+            let lacks_room = self.free_for(bucket_index, id) < 0;
             // A bucket that the group has already claimed is recalled too: a report that closes it may be in transit.
-            if lacks_room || self.lease_of(id, slot).is_some() {
-                self.send_recall(id, slot, Urgency::None);
+            if lacks_room || self.lease_of(id, bucket_index).is_some() {
+                self.send_recall(id, bucket_index, Urgency::None);
             }
         }
     }

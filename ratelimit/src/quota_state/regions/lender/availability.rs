@@ -7,6 +7,7 @@
 use crate::quota_state::QuotaState;
 use crate::quota_state::lease::Recall;
 use crate::quota_state::regions::messages::Availability;
+use crate::quota_state::slab::LeaseIndex;
 use crate::unit::Amount;
 
 /// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
@@ -14,26 +15,26 @@ const RECALL_LAG_DIVISOR: u64 = 25;
 
 impl QuotaState {
     /// How much more of its bucket the holder of the lease `requester` could get.
-    pub(super) fn availability_for(&self, requester: u32) -> Availability {
-        let slot = self.leases[requester].bucket;
+    pub(super) fn availability_for(&self, requester: LeaseIndex) -> Availability {
+        let bucket_index = self.leases[requester].bucket;
         let id = self.leases[requester].session;
-        let bucket = &self.buckets[slot];
-        let withheld = self.withheld(slot, id);
-        let capacity = bucket.capacity(self.rule_of(slot));
+        let bucket = &self.buckets[bucket_index];
+        let withheld = self.withheld(bucket_index, id);
+        let capacity = bucket.capacity(self.rule_of(bucket_index));
         // `soon` is what a request or a recall would probably bring. `at_best` is what there would be if every active
         // holder returned everything. `silent` is what the silent holders have.
-        let mut soon = self.free_for(slot, id) + withheld.advanced;
-        let mut at_best = self.free(slot) - withheld.silent - withheld.reserved_unspent;
+        let mut soon = self.free_for(bucket_index, id) + withheld.advanced;
+        let mut at_best = self.free(bucket_index) - withheld.silent - withheld.reserved_unspent;
         let mut silent = withheld.silent;
-        for (lease_slot, lease) in
-            self.bucket_leases(bucket).filter(|(lease_slot, _)| *lease_slot != requester)
+        for (lease_index, lease) in
+            self.bucket_leases(bucket).filter(|(lease_index, _)| *lease_index != requester)
         {
             if !self.is_active(lease.session) {
                 silent += i128::from(lease.outstanding());
                 continue;
             }
             at_best += i128::from(lease.outstanding());
-            let expected_return = match self.group_lease(lease_slot) {
+            let expected_return = match self.group_lease(lease_index) {
                 // A group that uses the bucket spends some more before a recall arrives, and returns half of the rest.
                 Some(lent) if lent.is_in_use => lent.idle.saturating_sub(capacity / RECALL_LAG_DIVISOR) / 2,
                 // Any other holder may return everything, unless it was recalled already.

@@ -45,8 +45,8 @@ impl QuotaState {
             return;
         }
         let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
-        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            self.mint_until(slot, at);
+        for bucket_index in open.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
+            self.mint_until(bucket_index, at);
         }
         self.derive_ceded();
     }

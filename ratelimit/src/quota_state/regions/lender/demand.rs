@@ -14,6 +14,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::command::SessionId;
 use crate::quota_state::limits::MAX_BUDGETS;
 use crate::quota_state::regions::Rules;
+use crate::quota_state::slab::LeaseIndex;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 
@@ -32,13 +33,18 @@ pub(in crate::quota_state) struct GroupDemand {
     /// By budget, the highest spend of any bucket in one period.
     peaks: BTreeMap<BudgetId, Amount>,
     /// By lease, the spend in the current period.
-    spent: BTreeMap<u32, Amount>,
+    spent: BTreeMap<LeaseIndex, Amount>,
 }
 
 impl QuotaState {
     /// Records what a group has spent from a lease, and what its requests are waiting for. Returns the lease's budget
     /// if that changes the size of the advance that the group should have.
-    pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) -> Option<BudgetId> {
+    pub(super) fn record_demand(
+        &mut self,
+        lease: LeaseIndex,
+        spent: Amount,
+        need: Amount,
+    ) -> Option<BudgetId> {
         let id = self.leases[lease].session;
         let budget = self.buckets[self.leases[lease].bucket].budget;
         // `rules` is set from data format 4 on. Before that, demand is not measured.
@@ -96,7 +102,7 @@ impl QuotaState {
         if expected <= floor { floor } else { expected.checked_next_power_of_two().unwrap_or(Amount::MAX) }
     }
 
-    pub(in crate::quota_state) fn forget_lease_demand(&mut self, session: SessionId, lease: u32) {
+    pub(in crate::quota_state) fn forget_lease_demand(&mut self, session: SessionId, lease: LeaseIndex) {
         if let Some(demand) = self.demand.get_mut(&session) {
             demand.spent.remove(&lease);
         }

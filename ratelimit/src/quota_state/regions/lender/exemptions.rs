@@ -13,6 +13,7 @@ use super::super::messages::Advance;
 use crate::budget::{BudgetId, Key};
 use crate::quota_state::QuotaState;
 use crate::quota_state::command::SessionId;
+use crate::quota_state::slab::BucketIndex;
 
 /// The exemptions of each group and budget that has any.
 pub(in crate::quota_state) type Exemptions = BTreeMap<(SessionId, BudgetId), Exemption>;
@@ -29,17 +30,17 @@ pub(in crate::quota_state) struct Exemption {
 
 impl QuotaState {
     /// Whether the group is known to take no advance of a bucket.
-    pub(super) fn is_exempt(&self, group: SessionId, slot: u32) -> bool {
-        let bucket = &self.buckets[slot];
+    pub(super) fn is_exempt(&self, group: SessionId, bucket_index: BucketIndex) -> bool {
+        let bucket = &self.buckets[bucket_index];
         self.exemptions.get(&(group, bucket.budget)).is_some_and(|one| one.confirmed.contains(&bucket.key))
     }
 
     /// Whether no group takes an advance of a bucket, or refills it at a share of the budget's rate.
-    pub(in crate::quota_state) fn is_exempt_everywhere(&self, slot: u32) -> bool {
-        let budget = self.buckets[slot].budget;
+    pub(in crate::quota_state) fn is_exempt_everywhere(&self, bucket: BucketIndex) -> bool {
+        let budget = self.buckets[bucket].budget;
         self.groups().iter().all(|(id, group)| {
             group.advances.get(&budget).is_none_or(|state| state.withheld == Advance::default())
-                || self.is_exempt(*id, slot)
+                || self.is_exempt(*id, bucket)
         })
     }
 
@@ -103,6 +104,6 @@ impl QuotaState {
     /// Refills ("mints") a budget's rolling buckets up to now. The rates depend on the exemptions, so call this before
     /// they change.
     fn mint_buckets_of(&mut self, budget: BudgetId) {
-        self.buckets_of(budget).into_iter().for_each(|slot| self.mint(slot));
+        self.buckets_of(budget).into_iter().for_each(|bucket| self.mint(bucket));
     }
 }

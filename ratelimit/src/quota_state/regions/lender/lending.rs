@@ -16,6 +16,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::outcome::LeaseNotification;
 use crate::quota_state::regions::messages::{BucketRequest, NoticeKind, Urgency};
 use crate::quota_state::shares::Share;
+use crate::quota_state::slab::{BucketIndex, LeaseIndex};
 use crate::unit::{Amount, MAX_AMOUNT};
 
 /// State of a group's lease in addition to its totals.
@@ -44,7 +45,7 @@ impl QuotaState {
     /// Does what a group has asked for its lease.
     pub(super) fn serve_bucket_request(
         &mut self,
-        lease: u32,
+        lease: LeaseIndex,
         request: BucketRequest,
         notifications: &mut Vec<LeaseNotification>,
     ) {
@@ -71,18 +72,18 @@ impl QuotaState {
     /// Serves a group that wants `want` to restock, and whose waiting requests lack `need`.
     fn lend_more(
         &mut self,
-        lease: u32,
+        lease: LeaseIndex,
         want: Amount,
         need: WaitingNeed,
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let id = self.leases[lease].session;
-        let slot = self.leases[lease].bucket;
+        let bucket = self.leases[lease].bucket;
         let idle = self.groups()[&id].leases[&lease].idle;
         let free = self.lendable(lease);
 
         // Restocking stops at `even`: the amount that no node has leased, divided equally among the competing holders.
-        let idle_in_groups = Amount::try_from(self.left_in_groups(slot)).unwrap_or(0);
+        let idle_in_groups = Amount::try_from(self.left_in_groups(bucket)).unwrap_or(0);
         let even = free.saturating_add(idle_in_groups) / self.competitors(lease);
         let below_even = even.saturating_sub(idle);
         let restock = want.min(below_even).min(self.restockable(lease));
@@ -99,48 +100,49 @@ impl QuotaState {
         let two_thirds_of_even = even - even / 3;
         let has_too_little = idle.saturating_add(granted) < two_thirds_of_even;
         if granted < need.total {
-            self.recall(slot, Some(id), notifications);
-        } else if is_running_out && (has_too_little || self.has_unused(slot)) {
+            self.recall(bucket, Some(id), notifications);
+        } else if is_running_out && (has_too_little || self.has_unused(bucket)) {
             // No request has to wait, but the rest of the bucket is badly distributed between the groups.
-            self.recall_groups(slot, Some(id), Urgency::Wanted { even });
+            self.recall_groups(bucket, Some(id), Urgency::Wanted { even });
         }
     }
 
     /// The most that a group may take only to restock. This leaves out what other holders' requests are waiting for.
-    fn restockable(&self, lease: u32) -> Amount {
-        let slot = self.leases[lease].bucket;
-        let needed_by_others = self.total_need(slot).saturating_sub(self.need_of(lease));
+    fn restockable(&self, lease: LeaseIndex) -> Amount {
+        let bucket = self.leases[lease].bucket;
+        let needed_by_others = self.total_need(bucket).saturating_sub(self.need_of(lease));
         self.lendable(lease).saturating_sub(needed_by_others)
     }
 
     /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes
     /// groups that are not using the bucket, and empty leases that nodes still have from before their group opened.
-    fn competitors(&self, requester: u32) -> u64 {
+    fn competitors(&self, requester: LeaseIndex) -> u64 {
         let leases = self.bucket_leases(&self.buckets[self.leases[requester].bucket]);
-        let competing = leases.filter(|(lease_slot, lease)| {
-            let is_in_use = match self.group_lease(*lease_slot) {
+        let competing = leases.filter(|(lease_index, lease)| {
+            let is_in_use = match self.group_lease(*lease_index) {
                 Some(lent) => lent.is_in_use,
                 // The lease belongs to a node.
                 None => lease.outstanding() > 0 || lease.denied_need > 0,
             };
-            is_in_use || *lease_slot == requester || self.rules.is_none()
+            is_in_use || *lease_index == requester || self.rules.is_none()
         });
         competing.count() as u64
     }
 
     /// Whether any group holds a part of the bucket that its nodes are not using.
-    fn has_unused(&self, slot: u32) -> bool {
-        let mut lent = self.leases_of_groups(slot).into_iter().filter_map(|lease| self.group_lease(lease));
-        self.unclaimed(slot).next().is_some() || lent.any(|lent| !lent.is_in_use && lent.idle > 0)
+    fn has_unused(&self, bucket: BucketIndex) -> bool {
+        let mut lent = self.leases_of_groups(bucket).into_iter().filter_map(|lease| self.group_lease(lease));
+        self.unclaimed(bucket).next().is_some() || lent.any(|lent| !lent.is_in_use && lent.idle > 0)
     }
 
     /// Lends a group the part of its region's reserve that it lacks. A group that opened the bucket with less than its
     /// current advance would otherwise face a partition without the reserve.
-    pub(super) fn lend_reserve(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) {
+    pub(super) fn lend_reserve(&mut self, lease: LeaseIndex, notifications: &mut Vec<LeaseNotification>) {
         let id = self.leases[lease].session;
-        let slot = self.leases[lease].bucket;
+        let bucket = self.leases[lease].bucket;
         let group = &self.groups()[&id];
-        let missing = self.reserve_left(slot, &group.region).saturating_sub(self.leases[lease].outstanding());
+        let missing =
+            self.reserve_left(bucket, &group.region).saturating_sub(self.leases[lease].outstanding());
         if missing == 0 || group.phase == Phase::Closing {
             return;
         }
@@ -152,12 +154,12 @@ impl QuotaState {
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
             // Any amount helps to fill the reserve, so `serve_groups` may lend as soon as one unit is free.
             waits.get_or_insert(WaitingNeed { smallest: 1, total: missing - granted });
-            self.recall(slot, Some(id), notifications);
+            self.recall(bucket, Some(id), notifications);
         }
     }
 
     /// Tells a group the size of its share, and lends it `granted`.
-    pub(in crate::quota_state) fn send_share(&mut self, lease: u32, share: Share, granted: Amount) {
+    pub(in crate::quota_state) fn send_share(&mut self, lease: LeaseIndex, share: Share, granted: Amount) {
         let id = self.leases[lease].session;
         let bucket = &self.buckets[self.leases[lease].bucket];
         let notice = NoticeKind::Share { bucket: bucket.name(), window: bucket.window, share };
@@ -168,8 +170,8 @@ impl QuotaState {
     }
 
     /// Grants groups what their requests are waiting for, if it is now available.
-    pub(in crate::quota_state) fn serve_groups(&mut self, slot: u32) {
-        for lease in self.leases_of_groups(slot) {
+    pub(in crate::quota_state) fn serve_groups(&mut self, bucket: BucketIndex) {
+        for lease in self.leases_of_groups(bucket) {
             let free = self.lendable(lease);
             let id = self.leases[lease].session;
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
@@ -183,12 +185,12 @@ impl QuotaState {
     }
 
     /// Tells groups how much they can now get of a bucket, after an adjustment or a job has changed that.
-    pub(in crate::quota_state) fn send_availability(&mut self, slot: u32) {
-        self.leases_of_groups(slot).into_iter().for_each(|lease| self.lend(lease, 0));
+    pub(in crate::quota_state) fn send_availability(&mut self, bucket: BucketIndex) {
+        self.leases_of_groups(bucket).into_iter().for_each(|lease| self.lend(lease, 0));
     }
 
     /// The most that can be added to a lease now.
-    pub(in crate::quota_state) fn lendable(&self, lease: u32) -> Amount {
+    pub(in crate::quota_state) fn lendable(&self, lease: LeaseIndex) -> Amount {
         let lease = &self.leases[lease];
         let bucket = &self.buckets[lease.bucket];
         if bucket.window.end <= self.now
@@ -201,7 +203,7 @@ impl QuotaState {
     }
 
     /// Adds `granted` to a group's lease, and tells the group. A grant of 0 only updates the group's availability.
-    fn lend(&mut self, lease: u32, granted: Amount) {
+    fn lend(&mut self, lease: LeaseIndex, granted: Amount) {
         self.add_grant(lease, granted);
         let availability = self.availability_for(lease);
         let record = &self.leases[lease];
@@ -219,27 +221,27 @@ impl QuotaState {
     }
 
     /// The group's state for a lease. `None` if the lease belongs to a node.
-    pub(super) fn group_lease(&self, lease: u32) -> Option<&GroupLease> {
+    pub(super) fn group_lease(&self, lease: LeaseIndex) -> Option<&GroupLease> {
         self.groups().get(&self.leases[lease].session)?.leases.get(&lease)
     }
 
     /// What to add to a bucket's free amount to get all that no node has leased: the groups' idle amounts, minus the
     /// advances of unresponsive groups, which may be spent. The result can be negative.
-    pub(in crate::quota_state) fn left_in_groups(&self, slot: u32) -> i128 {
+    pub(in crate::quota_state) fn left_in_groups(&self, bucket: BucketIndex) -> i128 {
         let idle = self
-            .leases_of_groups(slot)
+            .leases_of_groups(bucket)
             .into_iter()
             .filter_map(|lease| Some(self.group_lease(lease)?.idle.min(self.leases[lease].outstanding())));
-        let silent = self.unclaimed(slot).filter(|(group, _)| !self.is_active(*group));
+        let silent = self.unclaimed(bucket).filter(|(group, _)| !self.is_active(*group));
         idle.map(i128::from).sum::<i128>() - silent.map(|(_, amount)| i128::from(amount)).sum::<i128>()
     }
 
     /// The leases that active groups hold on a bucket.
-    pub(super) fn leases_of_groups(&self, slot: u32) -> Vec<u32> {
+    pub(super) fn leases_of_groups(&self, bucket: BucketIndex) -> Vec<LeaseIndex> {
         self.groups()
             .keys()
             .filter(|id| self.is_active(**id))
-            .filter_map(|id| self.lease_of(*id, slot))
+            .filter_map(|id| self.lease_of(*id, bucket))
             .collect()
     }
 }

@@ -35,6 +35,7 @@ use crate::quota_state::command::{NodeId, SessionId};
 use crate::quota_state::limits::MAX_NAME_BYTES;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::session::SessionStatus;
+use crate::quota_state::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
@@ -74,9 +75,9 @@ pub struct Group {
     /// Whether the group counts as disconnected, and so may be refilling rolling buckets on its own.
     is_alone: bool,
     /// Buckets that the group was asked to claim.
-    pub(super) recalled: BTreeSet<u32>,
+    pub(super) recalled: BTreeSet<BucketIndex>,
     /// The state of each of the group's leases, by lease index.
-    pub(super) leases: BTreeMap<u32, GroupLease>,
+    pub(super) leases: BTreeMap<LeaseIndex, GroupLease>,
 }
 
 /// The lifecycle phase of a group.
@@ -212,9 +213,10 @@ impl QuotaState {
         }
         self.remove_group(id);
         // The freed advances may be enough for requests that were denied.
-        let leased = self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(slot, _)| slot);
-        for slot in leased.collect::<Vec<_>>() {
-            self.notify_denied(slot, notifications);
+        let leased =
+            self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(bucket_index, _)| bucket_index);
+        for bucket_index in leased.collect::<Vec<_>>() {
+            self.notify_denied(bucket_index, notifications);
         }
         Ok(())
     }
@@ -231,7 +233,7 @@ impl QuotaState {
         }
         for restored in forfeits {
             let bucket = self.find(&restored.bucket, restored.start);
-            if let Some(lease) = bucket.and_then(|slot| self.lease_of(id, slot)) {
+            if let Some(lease) = bucket.and_then(|bucket_index| self.lease_of(id, bucket_index)) {
                 self.restore_lease(lease, restored.forfeit);
             }
         }
@@ -263,7 +265,7 @@ impl QuotaState {
         // `abandon_group` left empty leases to mark the claimed buckets. End those whose advance was just freed.
         if advances.len() < count_before {
             let is_freed =
-                |lease: &u32| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);
+                |lease: &LeaseIndex| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);
             for lease in self.leases_of(id).filter(is_freed).collect::<Vec<_>>() {
                 self.end_lease(lease);
             }
@@ -314,8 +316,8 @@ impl QuotaState {
     }
 
     /// The index of a group's lease on a bucket. A group has at most one lease per bucket.
-    fn lease_of(&self, group: SessionId, slot: u32) -> Option<u32> {
-        self.bucket_leases(&self.buckets[slot])
+    fn lease_of(&self, group: SessionId, bucket: BucketIndex) -> Option<LeaseIndex> {
+        self.bucket_leases(&self.buckets[bucket])
             .find(|(_, lease)| lease.session == group)
             .map(|(lease, _)| lease)
     }

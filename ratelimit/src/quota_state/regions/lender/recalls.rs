@@ -11,40 +11,41 @@ use crate::quota_state::command::SessionId;
 use crate::quota_state::grant::RECALL_RETRY_MS;
 use crate::quota_state::lease::Recall;
 use crate::quota_state::regions::messages::{NoticeKind, Urgency};
+use crate::quota_state::slab::BucketIndex;
 
 impl QuotaState {
     /// Recalls from groups if leases and advances together exceed the bucket's balance.
-    pub(in crate::quota_state) fn recall_owed(&mut self, slot: u32) {
-        let advanced = || self.unclaimed(slot).map(|(_, amount)| i128::from(amount)).sum();
+    pub(in crate::quota_state) fn recall_owed(&mut self, bucket: BucketIndex) {
+        let advanced = || self.unclaimed(bucket).map(|(_, amount)| i128::from(amount)).sum();
         // The bucket may have just closed. Its free amount already excludes the leases, but not the advances.
-        if self.buckets.get(slot).is_some() && self.free(slot) < advanced() {
-            self.recall_groups(slot, None, Urgency::Owed);
+        if self.buckets.get(bucket).is_some() && self.free(bucket) < advanced() {
+            self.recall_groups(bucket, None, Urgency::Owed);
         }
     }
 
     /// Asks all active groups but `except` to return what they do not need of a bucket.
     pub(in crate::quota_state) fn recall_groups(
         &mut self,
-        slot: u32,
+        bucket: BucketIndex,
         except: Option<SessionId>,
         urgency: Urgency,
     ) {
         let now = self.now;
-        if self.buckets[slot].window.end <= now {
+        if self.buckets[bucket].window.end <= now {
             return;
         }
         // A group that has not claimed its advance has no lease to record the recall on. `recalled` records it instead,
         // so that the group is asked only once.
-        for (id, _) in self.unclaimed(slot).collect::<Vec<_>>() {
-            if self.is_active(id) && self.group_mut(id).recalled.insert(slot) {
-                self.send_recall(id, slot, urgency);
+        for (id, _) in self.unclaimed(bucket).collect::<Vec<_>>() {
+            if self.is_active(id) && self.group_mut(id).recalled.insert(bucket) {
+                self.send_recall(id, bucket, urgency);
             }
         }
-        for lease_slot in self.leases_of_groups(slot) {
-            if self.shares.is_share(lease_slot) && urgency != Urgency::Owed {
+        for lease_index in self.leases_of_groups(bucket) {
+            if self.shares.is_share(lease_index) && urgency != Urgency::Owed {
                 continue; // A share is resized instead.
             }
-            let lease = &mut self.leases[lease_slot];
+            let lease = &mut self.leases[lease_index];
             let is_due = match lease.recall {
                 Recall::No => true,
                 Recall::Needless => false,
@@ -57,17 +58,17 @@ impl QuotaState {
                 if !matches!(urgency, Urgency::Wanted { .. }) {
                     lease.recall = Recall::Requested(now);
                 }
-                self.send_recall(id, slot, urgency);
+                self.send_recall(id, bucket, urgency);
             }
         }
     }
 
     /// Sends a group a recall. The group may keep the rest of its region's reserve, unless the amount is owed.
-    pub(super) fn send_recall(&mut self, id: SessionId, slot: u32, urgency: Urgency) {
-        let reserved = self.reserve_left(slot, &self.groups()[&id].region);
+    pub(super) fn send_recall(&mut self, id: SessionId, bucket_index: BucketIndex, urgency: Urgency) {
+        let reserved = self.reserve_left(bucket_index, &self.groups()[&id].region);
         let keep = if urgency == Urgency::Owed { 0 } else { reserved };
-        let bucket = self.buckets[slot].name();
-        let window = self.buckets[slot].window;
+        let bucket = self.buckets[bucket_index].name();
+        let window = self.buckets[bucket_index].window;
         self.group_mut(id).push_notice(NoticeKind::Recall { bucket, window, urgency, keep });
     }
 }

@@ -19,6 +19,7 @@ use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::regions::messages::{BucketDelta, BucketRequest, NoticeKind, Report};
 use crate::quota_state::session::SessionStatus;
 use crate::quota_state::shares::ShareDemand;
+use crate::quota_state::slab::LeaseIndex;
 use crate::unit::MAX_AMOUNT;
 
 impl QuotaState {
@@ -64,8 +65,8 @@ impl QuotaState {
         }
         if was_silent {
             // The group missed any limits that were lowered while it was unresponsive.
-            for slot in self.buckets.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
-                self.recall_owed(slot);
+            for bucket in self.buckets.indexes() {
+                self.recall_owed(bucket);
             }
         }
         self.renew_group(id, outgrown);
@@ -109,7 +110,7 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Option<BudgetId> {
         let lease = self.claim_lease(id, delta)?;
-        let slot = self.leases[lease].bucket;
+        let bucket = self.leases[lease].bucket;
         self.apply_delta_amounts(lease, delta);
         let lent = self.group_mut(id).leases.entry(lease).or_default();
         lent.idle = delta.idle;
@@ -131,16 +132,16 @@ impl QuotaState {
         if self.rules.is_some() && delta.request != BucketRequest::Close {
             self.lend_reserve(lease, notifications);
         }
-        self.recall_owed(slot);
-        self.notify_denied(slot, notifications);
+        self.recall_owed(bucket);
+        self.notify_denied(bucket, notifications);
         outgrown
     }
 
     /// The lease that a delta refers to. A claim opens the lease, and the bucket too if necessary. It does so even at
     /// the max number of open buckets, because the group may already have spent the advance.
-    fn claim_lease(&mut self, id: SessionId, delta: &BucketDelta) -> Option<u32> {
+    fn claim_lease(&mut self, id: SessionId, delta: &BucketDelta) -> Option<LeaseIndex> {
         let open = self.find(&delta.bucket, delta.window.start);
-        let known = open.and_then(|slot| self.lease_of(id, slot));
+        let known = open.and_then(|bucket| self.lease_of(id, bucket));
         let needs_new_lease = known.is_none() && delta.claim.is_some();
         if !needs_new_lease {
             return known;
@@ -148,16 +149,16 @@ impl QuotaState {
         // Prefer this quota state's own view of the window, and fall back to the one that the group has reported.
         let span = self.budget_by_id(delta.bucket.budget)?.window.span_at(delta.window.start);
         let window = span.filter(|span| span.start == delta.window.start).unwrap_or(delta.window);
-        let slot = open.or_else(|| self.open_bucket(&delta.bucket, window))?;
-        self.group_mut(id).recalled.remove(&slot);
-        self.open_lease(slot, id).ok()
+        let bucket = open.or_else(|| self.open_bucket(&delta.bucket, window))?;
+        self.group_mut(id).recalled.remove(&bucket);
+        self.open_lease(bucket, id).ok()
     }
 
     /// Books what a group has claimed, refilled, spent and returned on its lease.
-    fn apply_delta_amounts(&mut self, lease: u32, delta: &BucketDelta) {
-        let slot = self.leases[lease].bucket;
-        self.mint(slot);
-        let bucket = &mut self.buckets[slot];
+    fn apply_delta_amounts(&mut self, lease: LeaseIndex, delta: &BucketDelta) {
+        let bucket_index = self.leases[lease].bucket;
+        self.mint(bucket_index);
+        let bucket = &mut self.buckets[bucket_index];
         // `minted.total` is all that a rolling bucket has ever been filled with. The group's refills add to it.
         if let Some(minted) = &mut bucket.minted {
             minted.total = minted.total.saturating_add(delta.refilled);
@@ -169,7 +170,7 @@ impl QuotaState {
         let settled = delta.settled.min(self.leases[lease].outstanding());
         self.spend(lease, settled);
         if delta.forfeited > 0 {
-            *self.forfeited.entry(slot).or_default() += delta.forfeited.min(settled);
+            *self.forfeited.entry(bucket_index).or_default() += delta.forfeited.min(settled);
         }
         self.give_back(lease, delta.returned.min(self.leases[lease].outstanding()));
         if delta.overrun > 0 {
@@ -177,7 +178,7 @@ impl QuotaState {
         }
         self.cover_overrun(lease);
 
-        if self.free(slot) < 0 {
+        if self.free(bucket_index) < 0 {
             // The bucket can be overdrawn after a recovery that lost log entries. The invariant checks accept a
             // negative free amount only if a cause such as `overran` is recorded.
             self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
