@@ -187,7 +187,7 @@ impl QuotaState {
     /// Refills the bucket up to now, and records the increase of the item's totals over the stored ones. Also marks a
     /// pending recall as answered.
     fn apply_totals(&mut self, lease_index: LeaseIndex, item: &Item) {
-        self.mint(self.leases[lease_index].bucket);
+        self.refill(self.leases[lease_index].bucket);
         self.add_refilled(lease_index, item.target.refilled());
         let lease = &self.leases[lease_index];
         let returned = item.returned - lease.returned;
@@ -212,23 +212,23 @@ impl QuotaState {
         }
     }
 
-    /// Refills ("mints") a rolling bucket up to now. Call this before recording spend, because a bucket that was full
+    /// Refills a rolling bucket up to now. Call this before recording spend, because a bucket that was full
     /// gained nothing in the meantime.
-    pub(super) fn mint(&mut self, bucket: BucketIndex) {
+    pub(super) fn refill(&mut self, bucket: BucketIndex) {
         if self.group_state().is_some() {
-            return self.refill(bucket); // A regional group refills by its own rules.
+            return self.refill_borrowed(bucket); // A regional group refills by its own rules.
         }
-        self.mint_until(bucket, self.now);
+        self.refill_until(bucket, self.now);
     }
 
     /// Refills a rolling bucket of the global quota state up to `at`.
-    pub(super) fn mint_until(&mut self, bucket_index: BucketIndex, at: Timestamp) {
+    pub(super) fn refill_until(&mut self, bucket_index: BucketIndex, at: Timestamp) {
         // Regional groups and the holders of shares refill their own parts, which must not be refilled twice.
         let elsewhere = self.refilled_elsewhere(bucket_index);
         let counted = self.counted(bucket_index);
         let bucket = &mut self.buckets[bucket_index];
         if let Some(entry) = self.budgets.get(&bucket.budget) {
-            bucket.mint(entry.rule(&bucket.key), elsewhere, counted, at);
+            bucket.refill(entry.rule(&bucket.key), elsewhere, counted, at);
         }
     }
 

@@ -1,7 +1,7 @@
 //! A bucket: the spent, leased and free amounts of one budget for one key in one window.
 //!
-//! A *rolling* bucket is a token bucket. It never resets `spent`. Instead, its allowed total grows with each refill,
-//! which is called *minting*. For example, a bucket that has minted 1,500 and spent 1,400 has 100 *unspent*, whether
+//! A *rolling* bucket is a token bucket. It never resets `spent`. Instead, its allowed total grows with each refill.
+//! For example, a bucket that was supplied 1,500 and spent 1,400 has 100 *unspent*, whether
 //! free or leased. Refills stop once the unspent amount reaches the bucket's *capacity*, which is the window's `burst`.
 //!
 //! Balances are `i128`, because they can be negative. `Amount::try_from(x).unwrap_or(0)` turns a negative one into 0.
@@ -35,7 +35,7 @@ pub(crate) struct Bucket {
     pub(crate) adjusted: i64,
     /// The allowed total, where it is not simply the limit: all refills of a rolling window, or in a regional quota
     /// state, what the global quota state has lent.
-    pub(crate) minted: Option<Box<Minted>>,
+    pub(crate) supply: Option<Box<Supply>>,
     /// The first lease in the bucket's linked list, or `LeaseIndex::NONE`.
     pub(crate) first_lease: LeaseIndex,
     /// The number of leases in that list.
@@ -46,11 +46,11 @@ pub(crate) struct Bucket {
 
 /// A bucket's refills since it was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Minted {
+pub(crate) struct Supply {
     /// The initial amount plus all refills.
     pub(crate) total: Amount,
     /// Where the next refill continues: the time of the last one, and the fraction of a unit that it left over.
-    pub(crate) state: rolling::Minted,
+    pub(crate) progress: rolling::RefillProgress,
 }
 
 /// The parts of a rolling bucket that regional groups and nodes refill by themselves. The leader leaves these parts out
@@ -65,10 +65,10 @@ pub(crate) struct RefilledElsewhere {
 
 impl Bucket {
     pub(crate) fn new(budget: BudgetId, rule: &Budget, key: Key, window: Span, now: Timestamp) -> Self {
-        let minted = match &rule.window {
-            Window::Rolling(rolling) => Some(Box::new(Minted {
+        let supply = match &rule.window {
+            Window::Rolling(rolling) => Some(Box::new(Supply {
                 total: rolling.burst,
-                state: rolling::Minted { upto: now, remainder: 0 },
+                progress: rolling::RefillProgress { upto: now, remainder: 0 },
             })),
             Window::Fixed(_) | Window::Lifetime => None,
         };
@@ -80,7 +80,7 @@ impl Bucket {
             spent: 0,
             outstanding: 0,
             adjusted: 0,
-            minted,
+            supply,
             first_lease: LeaseIndex::NONE,
             leases: 0,
             denied: 0,
@@ -89,7 +89,7 @@ impl Bucket {
 
     /// The total that may be spent or leased.
     pub(crate) fn allowed(&self, rule: &Budget) -> i128 {
-        let base = self.minted.as_ref().map_or(rule.limit, |minted| minted.total);
+        let base = self.supply.as_ref().map_or(rule.limit, |supply| supply.total);
         i128::from(base) + i128::from(self.adjusted)
     }
 
@@ -118,7 +118,7 @@ impl Bucket {
     /// The most that the bucket can ever hold. In a rolling window, debits do not lower this, because refills make up
     /// for them.
     pub(crate) fn capacity(&self, rule: &Budget) -> Amount {
-        let adjusted = if self.minted.is_some() { self.adjusted.max(0) } else { self.adjusted };
+        let adjusted = if self.supply.is_some() { self.adjusted.max(0) } else { self.adjusted };
         Amount::try_from(i128::from(base_capacity(rule)) + i128::from(adjusted)).unwrap_or(0)
     }
 
@@ -129,8 +129,8 @@ impl Bucket {
     /// For example, after the capacity is lowered from 100 to 50, a bucket with 70 unspent has 50.
     pub(crate) fn shrink(&mut self, rule: &Budget, max_removed: Amount) {
         let excess = Amount::try_from(self.unspent(rule) - i128::from(base_capacity(rule))).unwrap_or(0);
-        if let Some(minted) = &mut self.minted {
-            minted.total = minted.total.saturating_sub(excess.min(max_removed));
+        if let Some(supply) = &mut self.supply {
+            supply.total = supply.total.saturating_sub(excess.min(max_removed));
         }
     }
 
@@ -140,13 +140,13 @@ impl Bucket {
     /// For example, a bucket with 70 unspent of 100 has 170 of 200 after a raise, or 20 of 50 after a cut.
     pub(crate) fn resize(&mut self, rule: &Budget, old_capacity: Amount) {
         let unspent = Amount::try_from(self.unspent(rule)).unwrap_or(0);
-        let Some(minted) = &mut self.minted else { return };
+        let Some(supply) = &mut self.supply else { return };
         let new_capacity = base_capacity(rule);
         if new_capacity >= old_capacity {
-            minted.total = minted.total.saturating_add(new_capacity - old_capacity);
+            supply.total = supply.total.saturating_add(new_capacity - old_capacity);
         } else {
             let removed = (old_capacity - new_capacity).min(unspent);
-            minted.total = minted.total.saturating_sub(removed);
+            supply.total = supply.total.saturating_sub(removed);
         }
     }
 
@@ -154,7 +154,7 @@ impl Bucket {
     ///
     /// `exactly_leased` is the part of `outstanding` that is in exact leases (see `exact`). Their holders have not
     /// reported it as spent yet, but requests are waiting to spend it, so it is refilled as if they had.
-    pub(crate) fn mint(
+    pub(crate) fn refill(
         &mut self,
         rule: &Budget,
         elsewhere: RefilledElsewhere,
@@ -163,7 +163,7 @@ impl Bucket {
     ) {
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
-        let Some(minted) = &mut self.minted else { return };
+        let Some(supply) = &mut self.supply else { return };
 
         // Other leases take up capacity, so that the free amount and the leases together stay within it.
         let capacity = rolling.burst;
@@ -173,8 +173,8 @@ impl Bucket {
             limit: rule.limit.saturating_sub(elsewhere.ceded_rate),
             capacity: capacity.saturating_sub(elsewhere.delegated_capacity),
         };
-        let fresh = rolling.mint_for(own_part, &mut minted.state, now, headroom);
-        minted.total = minted.total.saturating_add(fresh);
+        let fresh = rolling.refill_for(own_part, &mut supply.progress, now, headroom);
+        supply.total = supply.total.saturating_add(fresh);
     }
 
     /// The amount by which the bucket would fall short of full if all leases were returned.
@@ -190,9 +190,9 @@ impl Bucket {
 
     /// When a rolling window will have refilled `missing`. For other windows, the end of the window.
     pub(crate) fn available_at(&self, rule: &Budget, now: Timestamp, missing: Amount) -> Timestamp {
-        match (&rule.window, &self.minted) {
-            (Window::Rolling(rolling), Some(minted)) => {
-                rolling.available_at(rule.limit, &minted.state, now, missing)
+        match (&rule.window, &self.supply) {
+            (Window::Rolling(rolling), Some(supply)) => {
+                rolling.available_at(rule.limit, &supply.progress, now, missing)
             }
             _ => self.window.end,
         }

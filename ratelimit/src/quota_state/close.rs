@@ -30,7 +30,7 @@ impl QuotaState {
         let lease = &self.leases[lease_index];
         let bucket = lease.bucket;
         let balance = lease.outstanding();
-        self.mint(bucket);
+        self.refill(bucket);
         // The simulator plants this bug to prove that it detects it. It is never planted in production.
         if fault::planted(PlantedFault::ForfeitFreed) {
             self.give_back(lease_index, balance);
@@ -111,7 +111,7 @@ impl QuotaState {
     /// Closes a rolling bucket that is full again, because it is then equivalent to a new one. Otherwise schedules a
     /// check for when it will be full.
     fn close_if_full(&mut self, bucket_index: BucketIndex) {
-        self.mint(bucket_index);
+        self.refill(bucket_index);
         let bucket = &self.buckets[bucket_index];
         let rule = self.rule_of(bucket_index);
         let missing = i128::from(base_capacity(rule)) - bucket.free(rule);

@@ -58,8 +58,8 @@ impl QuotaState {
         let Some(owed) = self.overruns.get(&bucket_index) else { return 0 };
         let bucket = &self.buckets[bucket_index];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return 0 };
-        // Only a rolling bucket has a refill state (`minted`).
-        if entry.deleted || bucket.minted.is_some() {
+        // Only a rolling bucket has a refill state (`supply`).
+        if entry.deleted || bucket.supply.is_some() {
             return 0; // A rolling bucket repays by refilling, and stays open until then.
         }
         let free = bucket.free(entry.rule(&bucket.key));

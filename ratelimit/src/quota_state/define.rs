@@ -109,10 +109,10 @@ impl QuotaState {
         let buckets = self.buckets_of(id);
         let mut old_rule = old.clone();
 
-        // Bring the buckets up to date while the old limit applies. `mint` refills a rolling bucket. Adding a debt of 0
+        // Bring the buckets up to date while the old limit applies. `refill` refills a rolling bucket. Adding a debt of 0
         // stores the current debt, so that overspend which the old limit has paid for does not become debt again.
         for bucket in &buckets {
-            self.mint(*bucket);
+            self.refill(*bucket);
             self.add_debt(*bucket, 0);
         }
 

@@ -11,7 +11,7 @@
 //! A request is thus counted at one instant between its arrival and its start. Two requests can start closer together
 //! than they were counted, by the difference between their nodes' latencies.
 //!
-//! `lease` is the index of a lease, and `slot` is the index of a bucket. To *mint* is to refill a rolling bucket.
+//! `lease` is the index of a lease, and `slot` is the index of a bucket. To *refill* is to refill a rolling bucket.
 
 use super::QuotaState;
 use super::grant::GrantRequest;
@@ -40,12 +40,12 @@ impl QuotaState {
         }
         self.recall_next_advances(bucket);
 
-        let is_rolling = self.buckets[bucket].minted.is_some();
+        let is_rolling = self.buckets[bucket].supply.is_some();
         if let Verdict::Exhausted { until } = state.verdict
             && is_rolling
             && until.since(self.now) <= patience_ms
         {
-            self.mint_until(bucket, until); // Refill ahead of time.
+            self.refill_until(bucket, until); // Refill ahead of time.
             state = self.grant(lease, request, notifications);
         }
         if state.verdict != Verdict::Granted {
@@ -54,7 +54,8 @@ impl QuotaState {
 
         self.leases[lease].recall = Recall::Needless; // This marks the lease as exact.
         // If the bucket was refilled ahead of time, the node must not use the grant before that time.
-        let refilled_at = self.buckets[bucket].minted.as_ref().map_or(self.now, |minted| minted.state.upto);
+        let refilled_at =
+            self.buckets[bucket].supply.as_ref().map_or(self.now, |supply| supply.progress.upto);
         self.lease_state(lease, Verdict::Counted { from: refilled_at.max(self.now) })
     }
 

@@ -182,11 +182,11 @@ impl QuotaState {
         let buckets: Vec<BucketIndex> = self.forfeited.keys().copied().filter(is_selected).collect();
         for bucket in buckets {
             let amount = self.forfeited_in(bucket);
-            self.mint(bucket);
+            self.refill(bucket);
             // A rolling bucket may have refilled since the forfeit, and must not grow beyond its capacity.
             let refilled = amount.saturating_sub(self.buckets[bucket].missing(self.rule_of(bucket)));
-            if let Some(minted) = &mut self.buckets[bucket].minted {
-                minted.total = minted.total.saturating_sub(refilled);
+            if let Some(supply) = &mut self.buckets[bucket].supply {
+                supply.total = supply.total.saturating_sub(refilled);
             }
             self.cancel_forfeit(bucket, amount);
             self.forfeits.returned_at.insert(self.buckets[bucket].budget, self.now);

@@ -5,7 +5,7 @@
 //! - A lease's *outstanding* amount is neither spent nor returned. Its *idle* part is not reserved by a request either.
 //! - A bucket's *free* amount is neither spent nor leased. Advances and other regions' reserves are *withheld* from it.
 //! - An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`).
-//! - To *mint* is to refill a rolling bucket. A *slot* is the index of a lease or of a bucket.
+//! - To *refill* is to refill a rolling bucket. A *slot* is the index of a lease or of a bucket.
 //!
 //! `group_state` is set only in the quota state of a regional group.
 
@@ -159,7 +159,7 @@ impl QuotaState {
         let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
         let mut holders = self.buckets[bucket].leases;
 
-        self.mint(bucket);
+        self.refill(bucket);
         if self.group_state().is_some() {
             self.mark_used(bucket);
             // A group counts every session as a holder, which makes grants smaller. The group has only a part of the
@@ -367,7 +367,7 @@ impl QuotaState {
         if state.denied == 0 || is_over() {
             return; // An expired or deleted bucket grants nothing, even if it has a balance.
         }
-        self.mint(bucket);
+        self.refill(bucket);
         let free = self.free(bucket);
         // The first comparison is only a cheap filter. The second also allows for what is withheld from the session.
         self.notify_changed(bucket, notifications, |quota_state, lease| {

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A job has one *part* for each bucket that it reserves from, and is charged to the windows in which it was reserved.
-//! Every command is idempotent. `slot` is the index of a bucket, and to *mint* is to refill a rolling bucket up to now.
+//! Every command is idempotent. `slot` is the index of a bucket, and to *refill* is to refill a rolling bucket up to now.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use super::{BudgetEntry, QuotaState};
 use crate::budget::{BucketName, Enforcement};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::window::{Minted, Window};
+use crate::window::{RefillProgress, Window};
 
 /// No session has this ID. A job is in no region, so it cannot use a region's reserve.
 const NO_SESSION: SessionId = SessionId(0);
@@ -248,7 +248,7 @@ impl QuotaState {
         // The index and the bucket of each part that must wait for a recall.
         let mut leased = Vec::new();
         for (part, (&bucket_index, (name, amount))) in (0..).zip(buckets.iter().zip(parts)) {
-            self.mint(bucket_index);
+            self.refill(bucket_index);
             let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
             let bucket = &self.buckets[bucket_index];
             let withheld = self.withheld(bucket_index, NO_SESSION);
@@ -297,8 +297,9 @@ impl QuotaState {
             // What has been refilled since `at` is not returned a second time, and the refund does not fill the bucket
             // beyond its capacity.
             let limit = entry.rule(&part.bucket.key).limit;
-            let refilled = rolling.mint(limit, &mut Minted { upto: at, remainder: 0 }, self.now, unused);
-            self.mint(bucket);
+            let refilled =
+                rolling.refill(limit, &mut RefillProgress { upto: at, remainder: 0 }, self.now, unused);
+            self.refill(bucket);
             (unused - refilled).min(self.buckets[bucket].missing(self.rule_of(bucket)))
         } else {
             self.refund_if_reopened(bucket, part, unused);
@@ -338,7 +339,7 @@ impl QuotaState {
         entry.overran = true;
         let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
         let excess = excess.min(MAX_AMOUNT.saturating_sub(self.buckets[bucket].spent));
-        self.mint(bucket);
+        self.refill(bucket);
         self.add_debt(bucket, if is_shadow { 0 } else { excess });
         self.buckets[bucket].spent += excess;
         self.limit_changed(bucket, notifications);

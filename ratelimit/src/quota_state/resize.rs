@@ -48,7 +48,7 @@ impl QuotaState {
     pub(super) fn resize(&mut self, bucket_index: BucketIndex, old: &Budget) {
         let now = self.now;
         let bucket = &mut self.buckets[bucket_index];
-        if bucket.minted.is_none() {
+        if bucket.supply.is_none() {
             return; // Only a rolling bucket has a capacity.
         }
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };

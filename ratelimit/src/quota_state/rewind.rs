@@ -123,8 +123,8 @@ impl QuotaState {
     /// Moves cluster time back, together with the times that are measured against it.
     fn move_times_back(&mut self, by_ms: u64) {
         for bucket in self.buckets.indexes() {
-            if let Some(minted) = &mut self.buckets[bucket].minted {
-                minted.state.upto = minted.state.upto.minus(by_ms);
+            if let Some(supply) = &mut self.buckets[bucket].supply {
+                supply.progress.upto = supply.progress.upto.minus(by_ms);
             }
         }
         for lease in self.leases.indexes() {

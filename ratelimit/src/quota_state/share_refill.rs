@@ -20,8 +20,8 @@ impl QuotaState {
             return;
         }
         // The refill is new to the bucket, so the bucket's total grows along with the lease.
-        // Only a rolling bucket has `minted`.
-        let Some(refills) = &mut self.buckets[bucket].minted else { return };
+        // Only a rolling bucket has `supply`.
+        let Some(refills) = &mut self.buckets[bucket].supply else { return };
         refills.total = refills.total.saturating_add(amount);
         self.add_grant(lease, amount);
         self.report_refilled(bucket, amount);
@@ -41,7 +41,7 @@ impl QuotaState {
     fn delegated(&self, bucket_index: BucketIndex) -> Amount {
         let bucket = &self.buckets[bucket_index];
         let has_no_holders = self.shares.is_empty() && self.groups().is_empty();
-        let is_rolling = bucket.minted.is_some();
+        let is_rolling = bucket.supply.is_some();
         if !is_rolling || has_no_holders {
             return 0;
         }

@@ -26,7 +26,7 @@ impl QuotaState {
     /// The idle timeout of a bucket, if it is a shared session that is renewed. A rolling bucket refills instead.
     pub(super) fn shared_session_idle_ms(&self, bucket_index: BucketIndex) -> Option<u64> {
         let bucket = &self.buckets[bucket_index];
-        let is_rolling = bucket.minted.is_some();
+        let is_rolling = bucket.supply.is_some();
         if !self.renews_shared_sessions || self.group_state().is_some() || is_rolling {
             return None;
         }

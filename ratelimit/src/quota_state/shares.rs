@@ -236,7 +236,7 @@ impl QuotaState {
 
     /// Grants a holder what is free of its share, and records that the share was announced.
     fn fill_share(&mut self, lease: LeaseIndex, share: Share) {
-        self.mint(self.leases[lease].bucket);
+        self.refill(self.leases[lease].bucket);
         let granted = share.size.saturating_sub(self.leases[lease].outstanding()).min(self.lendable(lease));
         let holder = self.shares.holders.entry(lease).or_default();
         let is_changed = holder.announced != share;

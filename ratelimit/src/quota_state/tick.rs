@@ -87,7 +87,7 @@ impl QuotaState {
         let has_idle_timeout = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
         // Rolling buckets, ended windows and the buckets of a regional group are left to `close_if_over`.
         has_idle_timeout
-            && bucket.minted.is_none()
+            && bucket.supply.is_none()
             && self.now < bucket.window.end
             && self.group_state().is_none()
             && !self.has_job(bucket_index, with_jobs)

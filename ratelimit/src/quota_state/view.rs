@@ -150,9 +150,9 @@ impl QuotaState {
 
     /// The view of a bucket at the later time `at`.
     fn view_at(&self, bucket_index: BucketIndex, at: Timestamp) -> BucketView {
-        // `mint` refills a rolling bucket. It works on a copy, because a view must not change the state.
+        // `refill` refills a rolling bucket. It works on a copy, because a view must not change the state.
         let mut bucket = self.buckets[bucket_index].clone();
-        bucket.mint(
+        bucket.refill(
             self.rule_of(bucket_index),
             self.refilled_elsewhere(bucket_index),
             self.counted(bucket_index),

@@ -14,7 +14,7 @@ pub use calendar::{UnknownZone, upcoming};
 pub use fixed::{Fixed, MAX_BOUNDARIES, Period};
 pub use refill::{Refill, is_divisible};
 pub(crate) use refill::{SECOND_MS, are_shares_scarce};
-pub use rolling::{Minted, Rolling};
+pub use rolling::{RefillProgress, Rolling};
 pub use start::Start;
 
 /// A budget's window.

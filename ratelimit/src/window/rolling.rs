@@ -3,7 +3,7 @@
 //! The arithmetic is exact. Fractions of a unit are carried as a remainder, so the result does not depend on how often
 //! the bucket is refilled. The remainder is independent of the limit and survives a change of the limit.
 //!
-//! To *mint* is to refill: to add to the total that the bucket has ever allowed.
+//! To *refill* is to refill: to add to the total that the bucket has ever allowed.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub struct Rolling {
 
 /// A bucket's refill state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Minted {
+pub struct RefillProgress {
     /// The time of the last refill.
     pub upto: Timestamp,
     /// The fraction of a unit left over from the last refill, in units of 1/`period_ms`.
@@ -44,16 +44,22 @@ pub(crate) struct BucketPart {
 impl Rolling {
     /// Returns the amount refilled between `state.upto` and `at`, capped at `headroom`, which is the burst minus the
     /// free and outstanding amounts. The excess is lost. Call this before the limit or the free amount changes.
-    pub fn mint(&self, limit: Amount, state: &mut Minted, at: Timestamp, headroom: Amount) -> Amount {
-        self.mint_for(BucketPart { limit, capacity: self.burst }, state, at, headroom)
+    pub fn refill(
+        &self,
+        limit: Amount,
+        state: &mut RefillProgress,
+        at: Timestamp,
+        headroom: Amount,
+    ) -> Amount {
+        self.refill_for(BucketPart { limit, capacity: self.burst }, state, at, headroom)
     }
 
-    /// Like [`Rolling::mint`], for a part of the bucket. A part refills at the fraction of the rate that `capacity` is
+    /// Like [`Rolling::refill`], for a part of the bucket. A part refills at the fraction of the rate that `capacity` is
     /// of the burst, so that all parts together refill no faster than the whole.
-    pub(crate) fn mint_for(
+    pub(crate) fn refill_for(
         &self,
         BucketPart { limit, capacity }: BucketPart,
-        state: &mut Minted,
+        state: &mut RefillProgress,
         at: Timestamp,
         headroom: Amount,
     ) -> Amount {
@@ -67,9 +73,9 @@ impl Rolling {
         state.upto = state.upto.max(at);
 
         match (Amount::try_from(fractions / period), u64::try_from(fractions % period)) {
-            (Ok(minted), Ok(remainder)) if minted < headroom => {
+            (Ok(refilled), Ok(remainder)) if refilled < headroom => {
                 state.remainder = remainder;
-                minted
+                refilled
             }
             // A full bucket does not accumulate fractions either.
             _ => {
@@ -80,8 +86,14 @@ impl Rolling {
     }
 
     /// The earliest time, `at` or later, by which `missing` will have been refilled since `state`.
-    pub fn available_at(&self, limit: Amount, state: &Minted, at: Timestamp, missing: Amount) -> Timestamp {
-        // Count in fractions of a unit, as `mint_for` does. Each millisecond refills `limit` of them.
+    pub fn available_at(
+        &self,
+        limit: Amount,
+        state: &RefillProgress,
+        at: Timestamp,
+        missing: Amount,
+    ) -> Timestamp {
+        // Count in fractions of a unit, as `refill_for` does. Each millisecond refills `limit` of them.
         let fractions = u128::from(missing) * u128::from(self.period_ms);
         let lacking = fractions.saturating_sub(u128::from(state.remainder));
         if lacking == 0 {
@@ -119,7 +131,7 @@ mod tests {
     #[rustfmt::skip]
     fn refills_steadily_up_to_capacity() {
         let rows = [
-            // limit, remainder, after_ms, room, minted, left, why
+            // limit, remainder, after_ms, room, refilled, left, why
             (    100,         0,        0,   30,      0,    0, "no time, nothing"),
             (    100,         0,        9,   30,      0,  900, "less than one is carried"),
             (    100,       900,        1,   30,      1,    0, "until it is one"),
@@ -131,14 +143,14 @@ mod tests {
             (MAX_AMOUNT,   999, u64::MAX,   30,     30,    0, "the largest numbers fit"),
             (u64::MAX,      999, u64::MAX, u64::MAX, u64::MAX, 0, "whatever comes"),
         ];
-        for (limit, remainder, after_ms, headroom, minted, left, why) in rows {
-            let mut state = Minted { upto: Timestamp(0), remainder };
-            assert_eq!(ROLLING.mint(limit, &mut state, Timestamp(after_ms), headroom), minted, "{why}");
-            assert_eq!(state, Minted { upto: Timestamp(after_ms), remainder: left }, "{why}");
+        for (limit, remainder, after_ms, headroom, refilled, left, why) in rows {
+            let mut state = RefillProgress { upto: Timestamp(0), remainder };
+            assert_eq!(ROLLING.refill(limit, &mut state, Timestamp(after_ms), headroom), refilled, "{why}");
+            assert_eq!(state, RefillProgress { upto: Timestamp(after_ms), remainder: left }, "{why}");
         }
-        let mut state = Minted { upto: Timestamp(70), remainder: 5 };
-        assert_eq!(ROLLING.mint(100, &mut state, Timestamp(60), 30), 0, "time does not run backwards");
-        assert_eq!(state, Minted { upto: Timestamp(70), remainder: 5 }, "nor is it taken back");
+        let mut state = RefillProgress { upto: Timestamp(70), remainder: 5 };
+        assert_eq!(ROLLING.refill(100, &mut state, Timestamp(60), 30), 0, "time does not run backwards");
+        assert_eq!(state, RefillProgress { upto: Timestamp(70), remainder: 5 }, "nor is it taken back");
     }
 
     #[test]
@@ -155,12 +167,12 @@ mod tests {
             (      1,         0, u64::MAX, u64::MAX, "not in any time that can be told"),
         ];
         for (limit, remainder, missing, when, why) in rows {
-            let state = Minted { upto: Timestamp(0), remainder };
+            let state = RefillProgress { upto: Timestamp(0), remainder };
             let got = ROLLING.available_at(limit, &state, Timestamp(5), missing);
             assert_eq!(got, Timestamp(when), "{why}");
             if got > Timestamp(5) && got < Timestamp::NEVER {
-                let minted = |at: u64| ROLLING.mint(limit, &mut state.clone(), Timestamp(at), u64::MAX);
-                assert!(minted(got.0) >= missing && minted(got.0 - 1) < missing, "{why}");
+                let refilled = |at: u64| ROLLING.refill(limit, &mut state.clone(), Timestamp(at), u64::MAX);
+                assert!(refilled(got.0) >= missing && refilled(got.0 - 1) < missing, "{why}");
             }
         }
     }
@@ -171,18 +183,18 @@ mod tests {
         for round in 0..300 {
             let rolling = Rolling { period_ms: 1 + rng.below(100_000), burst: MAX_AMOUNT };
             let limit = 1 + rng.below(1 << (round % 40));
-            let mut often = Minted::default();
-            let mut once = Minted::default();
+            let mut often = RefillProgress::default();
+            let mut once = RefillProgress::default();
             let mut at = 0;
-            let mut minted = 0;
+            let mut refilled = 0;
             for _ in 0..50 {
                 at += rng.below(2_000);
-                minted += rolling.mint(limit, &mut often, Timestamp(at), u64::MAX);
+                refilled += rolling.refill(limit, &mut often, Timestamp(at), u64::MAX);
             }
-            assert_eq!(minted, rolling.mint(limit, &mut once, Timestamp(at), u64::MAX), "round {round}");
+            assert_eq!(refilled, rolling.refill(limit, &mut once, Timestamp(at), u64::MAX), "round {round}");
             assert_eq!(often, once, "round {round}");
             assert_eq!(
-                u128::from(minted),
+                u128::from(refilled),
                 u128::from(limit) * u128::from(at) / u128::from(rolling.period_ms)
             );
         }
@@ -197,11 +209,11 @@ mod tests {
             let limit = 1 + rng.below(200);
             let mut at = 0;
             let mut free = rolling.burst;
-            let mut state = Minted::default();
+            let mut state = RefillProgress::default();
             let mut spends = Vec::new();
             for _ in 0..60 {
                 at += rng.below(400);
-                free += rolling.mint(limit, &mut state, Timestamp(at), rolling.burst - free);
+                free += rolling.refill(limit, &mut state, Timestamp(at), rolling.burst - free);
                 let spent = rng.below(free + 1);
                 free -= spent;
                 spends.push((at, spent));
@@ -220,10 +232,10 @@ mod tests {
 
     #[test]
     fn a_change_of_the_limit_keeps_what_was_minted() {
-        let mut state = Minted::default();
-        assert_eq!(ROLLING.mint(100, &mut state, Timestamp(155), 1_000), 15, "15.5 by the old limit");
+        let mut state = RefillProgress::default();
+        assert_eq!(ROLLING.refill(100, &mut state, Timestamp(155), 1_000), 15, "15.5 by the old limit");
         assert_eq!(
-            ROLLING.mint(10, &mut state, Timestamp(205), 1_000),
+            ROLLING.refill(10, &mut state, Timestamp(205), 1_000),
             1,
             "the half and another by the new one"
         );

@@ -8,7 +8,7 @@
 use super::tracked::TrackedLease;
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::Amount;
-use crate::window::{Minted, Rolling};
+use crate::window::{RefillProgress, Rolling};
 
 /// The interval between items for a share that has only minor news.
 const REPORT_MS: u64 = 1_000;
@@ -34,7 +34,7 @@ pub(super) struct LeaseShare {
     /// The spend that was still to be refilled after the last call of `refill_share`.
     deficit: Amount,
     /// How far the refill has been computed.
-    minted: Minted,
+    progress: RefillProgress,
 }
 
 impl LeaseShare {
@@ -102,10 +102,10 @@ impl TrackedLease {
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
 
         let rolling = Rolling { period_ms: fill_ms, burst: capacity };
-        // `mint` returns the amount refilled since the last call. That is at most the deficit of the last call, because
-        // a full bucket gains nothing. `mint` only measures elapsed time, so node time can stand in for a `Timestamp`.
+        // `refill` returns the amount refilled since the last call. That is at most the deficit of the last call, because
+        // a full bucket gains nothing. `refill` only measures elapsed time, so node time can stand in for a `Timestamp`.
         let rate = share.rate(capacity);
-        let refill = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
+        let refill = rolling.refill(rate, &mut share.progress, Timestamp(now.0), share.deficit);
 
         lease.grant(lease.parts().granted + refill);
         share.refilled += refill;
@@ -147,7 +147,7 @@ impl TrackedLease {
         }
         let rate = share.rate(self.capacity());
         let rolling = Rolling { period_ms: fill_ms, burst: rate };
-        let at = rolling.available_at(rate, &share.minted, Timestamp(now.0), 1);
+        let at = rolling.available_at(rate, &share.progress, Timestamp(now.0), 1);
         Some(NodeTime(at.0))
     }
 }

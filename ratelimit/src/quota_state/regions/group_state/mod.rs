@@ -6,7 +6,7 @@
 //! - Its *grant permit* is the deadline until which it may use advances.
 //! - It is *partitioned* once a report has been unconfirmed for `PARTITIONED_AFTER_MS`. It is *disconnected* after the
 //!   longer `DISCONNECTED_AFTER_MS` without a confirmation, and then refills rolling buckets on its own.
-//! - A bucket's `minted.total` is all that the group has borrowed or refilled, less what it has returned.
+//! - A bucket's `supply.total` is all that the group has borrowed or refilled, less what it has returned.
 //!
 //! `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
 
@@ -24,7 +24,7 @@ use super::messages::{Advance, Availability, Report, Urgency};
 use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
 use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
-use crate::quota_state::bucket::{Minted, base_capacity};
+use crate::quota_state::bucket::{Supply, base_capacity};
 use crate::quota_state::rows::{Row, RowKey};
 use crate::quota_state::slab::BucketIndex;
 use crate::time::Timestamp;
@@ -176,8 +176,8 @@ impl QuotaState {
         let Some(group_state) = &mut self.regions.group_state else { return };
         let bucket = &mut self.buckets[bucket_index];
         let advance = if bucket.window.start < group_state.until { advance } else { 0 };
-        let state = rolling::Minted { upto: self.now, remainder: 0 };
-        bucket.minted = Some(Box::new(Minted { total: advance, state }));
+        let progress = rolling::RefillProgress { upto: self.now, remainder: 0 };
+        bucket.supply = Some(Box::new(Supply { total: advance, progress }));
         group_state.buckets.insert(bucket_index, Borrowed { advance, ..Borrowed::default() });
         group_state.changed.insert(bucket_index);
     }
@@ -218,7 +218,7 @@ impl QuotaState {
     ///
     /// The group refills only spend that it has not reported. The global quota state still counts that amount as leased
     /// and does not refill it, so the two together never exceed the burst.
-    pub(in crate::quota_state) fn refill(&mut self, bucket_index: BucketIndex) {
+    pub(in crate::quota_state) fn refill_borrowed(&mut self, bucket_index: BucketIndex) {
         if self.refills_itself(bucket_index) {
             self.refill_fast(bucket_index);
             return;
@@ -232,15 +232,15 @@ impl QuotaState {
         if self.now <= disconnected_at || group_state.is_grant_permit_expired(self.now) {
             return;
         }
-        let Some(minted) = &mut bucket.minted else { return };
+        let Some(supply) = &mut bucket.supply else { return };
         let Some(borrowed) = group_state.buckets.get_mut(&bucket_index) else { return };
 
         // The time before the disconnection earns nothing, because the global quota state refilled for it.
-        minted.state.upto = minted.state.upto.max(disconnected_at);
+        supply.progress.upto = supply.progress.upto.max(disconnected_at);
         let unreported = bucket.spent - borrowed.spent;
         let unrefilled = unreported - borrowed.refilled;
-        let fresh = rolling.mint(rate, &mut minted.state, self.now, unrefilled);
-        minted.total += fresh;
+        let fresh = rolling.refill(rate, &mut supply.progress, self.now, unrefilled);
+        supply.total += fresh;
         borrowed.refilled += fresh;
 
         // What a disconnected group refills is for its own nodes, so a recall without a deadline no longer applies.
@@ -264,11 +264,11 @@ impl QuotaState {
         let bucket = &mut self.buckets[bucket_index];
         let rule = self.budgets[&bucket.budget].rule(&bucket.key);
         let Window::Rolling(rolling) = &rule.window else { return };
-        let Some(minted) = &mut bucket.minted else { return };
+        let Some(supply) = &mut bucket.supply else { return };
 
         let part = BucketPart { limit: rule.limit, capacity };
-        let fresh = rolling.mint_for(part, &mut minted.state, self.now, headroom);
-        minted.total += fresh;
+        let fresh = rolling.refill_for(part, &mut supply.progress, self.now, headroom);
+        supply.total += fresh;
         self.report_refilled(bucket_index, fresh);
     }
 
@@ -326,8 +326,8 @@ impl QuotaState {
             return;
         }
 
-        let Some(minted) = &mut self.buckets[bucket].minted else { return };
-        minted.total -= amount;
+        let Some(supply) = &mut self.buckets[bucket].supply else { return };
+        supply.total -= amount;
         let borrowed = self.borrowed_mut(bucket);
         borrowed.returned += amount;
         borrowed.returned_ever = borrowed.returned_ever.saturating_add(amount);

@@ -1,6 +1,6 @@
 //! Applies the global quota state's messages (notices) to a regional quota state, once each and in order.
 //!
-//! A budget's *terms* are its definition and the group's advance. A bucket's `minted.total` is what the group has
+//! A budget's *terms* are its definition and the group's advance. A bucket's `supply.total` is what the group has
 //! borrowed, and its *unlent* amount is the part that no node has leased. Its *availability* is the global quota
 //! state's last estimate of how much more the group could get. The group *claims* an advance by reporting that it
 //! took it.
@@ -225,8 +225,8 @@ impl QuotaState {
         if granted > 0 {
             borrowed.recalled = None;
         }
-        if let Some(minted) = &mut self.buckets[bucket].minted {
-            minted.total = minted.total.saturating_add(granted).saturating_add(covered);
+        if let Some(supply) = &mut self.buckets[bucket].supply {
+            supply.total = supply.total.saturating_add(granted).saturating_add(covered);
         }
 
         // A larger capacity, or an unresponsive holder that has come back, can change the answer to a denied request.

@@ -12,7 +12,7 @@ use crate::quota_state::outcome::Verdict;
 use crate::quota_state::regions::messages::{Availability, Urgency};
 use crate::quota_state::slab::BucketIndex;
 use crate::unit::Amount;
-use crate::window::{Minted, Window};
+use crate::window::{RefillProgress, Window};
 
 /// How long an availability stays valid. Longer than a node caches a denial.
 const AVAILABILITY_TTL_MS: u64 = 15_000;
@@ -94,8 +94,8 @@ impl QuotaState {
         let rule = self.rule_of(bucket_index);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
-                // When `missing` will have been refilled, counting from now. `Minted` is the refill's starting point.
-                rolling.available_at(rule.limit, &Minted { upto: now, remainder: 0 }, now, missing)
+                // When `missing` will have been refilled, counting from now. `RefillProgress` is the refill's starting point.
+                rolling.available_at(rule.limit, &RefillProgress { upto: now, remainder: 0 }, now, missing)
             }
             Window::Fixed(_) | Window::Lifetime => bucket.window.end,
         };
@@ -128,11 +128,14 @@ impl QuotaState {
         // computed.
         let returned = own.returned_ever.saturating_sub(global.returned);
         let rule = self.rule_of(bucket);
-        // What a rolling bucket has refilled ("minted") between `at` and now, up to its burst.
+        // What a rolling bucket has refilled between `at` and now, up to its burst.
         let more = match &rule.window {
-            Window::Rolling(rolling) => {
-                rolling.mint(rule.limit, &mut Minted { upto: at, remainder: 0 }, self.now, rolling.burst)
-            }
+            Window::Rolling(rolling) => rolling.refill(
+                rule.limit,
+                &mut RefillProgress { upto: at, remainder: 0 },
+                self.now,
+                rolling.burst,
+            ),
             Window::Fixed(_) | Window::Lifetime => 0,
         };
         let soon = global.soon.saturating_add(more);

@@ -160,18 +160,18 @@ impl QuotaState {
         advances.any(|state| state.withheld.amount > 0)
     }
 
-    /// Brings the refill ("mint") of fast rolling buckets up to now. A bucket is fast if it fills within ten seconds.
+    /// Brings the refill of fast rolling buckets up to now. A bucket is fast if it fills within ten seconds.
     ///
     /// Groups refill their own advances of such a bucket, and the leader refills at the rate that is left. Call this
     /// before an advance shrinks, so that the time until now is refilled at the old rate.
-    pub(super) fn mint_fast_buckets(&mut self) {
+    pub(super) fn refill_fast_buckets(&mut self) {
         // Before data format 4 there are no `rules`, and a command must have the same effect as in older releases.
         if self.rules.is_none() || !self.budgets.values().any(may_have_fast_buckets) {
             return;
         }
         let fast = self.buckets.iter().filter(|(bucket, _)| self.refill_of(*bucket).is_fast_rolling());
         for bucket in fast.map(|(bucket, _)| bucket).collect::<Vec<_>>() {
-            self.mint(bucket);
+            self.refill(bucket);
         }
     }
 
@@ -187,7 +187,7 @@ impl QuotaState {
         if !self.groups()[&id].advances.values().any(can_lower) {
             return;
         }
-        self.mint_fast_buckets();
+        self.refill_fast_buckets();
         for state in self.group_mut(id).advances.values_mut() {
             if can_lower(state) {
                 state.withheld = state.announced;

@@ -2,7 +2,7 @@
 //!
 //! A disconnected group refills rolling buckets on its own, at the rate in its advance, until its *grant permit* (the
 //! deadline for using its advances) ends. Meanwhile the leader's quota state *cedes* that part of the rate: it refills
-//! ("mints") only at the rate that remains. For example, if a disconnected group has 25 of a limit of 100 per minute,
+//! only at the rate that remains. For example, if a disconnected group has 25 of a limit of 100 per minute,
 //! the leader refills 75 per minute.
 
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ impl QuotaState {
         }
         let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
         for bucket_index in open.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
-            self.mint_until(bucket_index, at);
+            self.refill_until(bucket_index, at);
         }
         self.derive_ceded();
     }

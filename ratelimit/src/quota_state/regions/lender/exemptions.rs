@@ -86,7 +86,7 @@ impl QuotaState {
         }
 
         for budget in due {
-            self.mint_buckets_of(budget);
+            self.refill_buckets_of(budget);
             if let Some(exemption) = self.exemptions.get_mut(&(id, budget)) {
                 exemption.confirmed.clone_from(&exemption.announced);
             }
@@ -96,14 +96,14 @@ impl QuotaState {
     /// Drops a group's exemptions. Call this before the group is removed.
     pub(super) fn forget_exemptions(&mut self, id: SessionId) {
         for budget in self.exemptions.keys().map(|(_, budget)| *budget).collect::<BTreeSet<_>>() {
-            self.mint_buckets_of(budget);
+            self.refill_buckets_of(budget);
             self.exemptions.remove(&(id, budget));
         }
     }
 
-    /// Refills ("mints") a budget's rolling buckets up to now. The rates depend on the exemptions, so call this before
+    /// Refills a budget's rolling buckets up to now. The rates depend on the exemptions, so call this before
     /// they change.
-    fn mint_buckets_of(&mut self, budget: BudgetId) {
-        self.buckets_of(budget).into_iter().for_each(|bucket| self.mint(bucket));
+    fn refill_buckets_of(&mut self, budget: BudgetId) {
+        self.buckets_of(budget).into_iter().for_each(|bucket| self.refill(bucket));
     }
 }

@@ -294,8 +294,8 @@ impl QuotaState {
 
     /// Removes a group and its session. Its advances become free, and what is left of its leases counts as spent.
     fn remove_group(&mut self, id: SessionId) {
-        // The refill rates depend on the group's advances, so refill ("mint") up to now at the old rates first.
-        self.mint_fast_buckets();
+        // The refill rates depend on the group's advances, so refill up to now at the old rates first.
+        self.refill_fast_buckets();
         self.forget_exemptions(id);
         if self.regions.groups.remove(&id).is_some() {
             self.demand.remove(&id);

@@ -157,11 +157,11 @@ impl QuotaState {
     /// Books what a group has claimed, refilled, spent and returned on its lease.
     fn apply_delta_amounts(&mut self, lease: LeaseIndex, delta: &BucketDelta) {
         let bucket_index = self.leases[lease].bucket;
-        self.mint(bucket_index);
+        self.refill(bucket_index);
         let bucket = &mut self.buckets[bucket_index];
-        // `minted.total` is all that a rolling bucket has ever been filled with. The group's refills add to it.
-        if let Some(minted) = &mut bucket.minted {
-            minted.total = minted.total.saturating_add(delta.refilled);
+        // `supply.total` is all that a rolling bucket has ever been filled with. The group's refills add to it.
+        if let Some(supply) = &mut bucket.supply {
+            supply.total = supply.total.saturating_add(delta.refilled);
         }
         // The group has already taken its advance and its refills, so they are granted whatever is free.
         let taken = bucket.grantable(i128::from(delta.claim.unwrap_or(0)) + i128::from(delta.refilled));
