@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::{Occupied, Vacant};
 
+use super::accounts::BucketIndex;
 use super::command::{Adjustment, BucketAdjustment};
 use super::limits::{MAX_ADJUSTMENT_CHANGES, MAX_ADJUSTMENTS, MAX_BUCKETS, MAX_NAME_BYTES, MAX_REASON_BYTES};
 use super::outcome::{LeaseNotification, Outcome, Rejected};
-use super::slab::BucketIndex;
 use super::{AppliedAdjustment, QuotaState};
 use crate::key::MAX_KEY_BYTES;
 use crate::time::Timestamp;
@@ -38,7 +38,9 @@ impl QuotaState {
             // Validated above: the bucket exists or can be opened.
             let Ok(bucket) = self.adjusted_bucket(change) else { continue };
             self.record_top_up(bucket, entry, change);
-            self.change_balance(bucket, change, notifications);
+            self.accounts.adjust(bucket, change.amount);
+            self.limit_changed(bucket, notifications);
+            self.send_availability(bucket);
         }
         for (key, change) in &entry.rows {
             self.rows.change(key, change);
@@ -49,36 +51,6 @@ impl QuotaState {
             self.adjustments.pop_front();
         }
         Outcome::Done
-    }
-
-    /// Credits or debits a bucket.
-    fn change_balance(
-        &mut self,
-        bucket: BucketIndex,
-        change: &BucketAdjustment,
-        notifications: &mut Vec<LeaseNotification>,
-    ) {
-        // Adding 0 brings the bucket's debt, the overrun that it has not paid for yet, up to date. That must happen
-        // before the free amount changes.
-        self.add_debt(bucket, 0);
-        self.buckets[bucket].adjusted += change.amount;
-
-        // `excess` is spend that did not fit when a rolling limit was lowered (see `resize`). An adjustment that leaves
-        // the bucket full counts as a reset, which forgives that spend too.
-        if self.excess.contains_key(&bucket) && self.buckets[bucket].missing(self.rule_of(bucket)) == 0 {
-            self.excess.remove(&bucket);
-        }
-
-        // A debit can make the free amount negative, which the invariant check allows for a `lowered` budget.
-        if change.amount < 0
-            && let Some(budget_entry) = self.budgets.get_mut(&change.bucket.budget)
-        {
-            budget_entry.lowered = true;
-        }
-
-        // Recall leases or wake denied nodes, and tell regional groups how much they can now get.
-        self.limit_changed(bucket, notifications);
-        self.send_availability(bucket);
     }
 
     fn validate_adjustment(&self, entry: &Adjustment) -> Result<(), Rejected> {
@@ -110,7 +82,7 @@ impl QuotaState {
     fn validate_bucket_changes(&self, changes: &[BucketAdjustment]) -> Result<(), Rejected> {
         // By bucket and window, the sum of its earlier adjustments and of these changes.
         let mut sums: BTreeMap<_, i128> = BTreeMap::new();
-        let mut room = MAX_BUCKETS.saturating_sub(self.buckets.len());
+        let mut room = MAX_BUCKETS.saturating_sub(self.accounts.buckets.len());
         for change in changes {
             let AdjustedBucket { window_start, adjusted } = self.validate_bucket_change(change)?;
             let sum = match sums.entry((&change.bucket, window_start)) {
@@ -140,9 +112,9 @@ impl QuotaState {
         }
         let current = self.current_window(&change.bucket)?.start;
         let start = change.window.unwrap_or(current);
-        match self.find(&change.bucket, start) {
+        match self.accounts.find(&change.bucket, start) {
             Some(bucket) => {
-                Ok(AdjustedBucket { window_start: start, adjusted: Some(self.buckets[bucket].adjusted) })
+                Ok(AdjustedBucket { window_start: start, adjusted: Some(self.accounts[bucket].adjusted()) })
             }
             None if start == current => Ok(AdjustedBucket { window_start: start, adjusted: None }),
             None => Err(Rejected::invalid("buckets.window", "the start of a current or open window")),
@@ -152,7 +124,7 @@ impl QuotaState {
     /// The bucket that a change refers to. Opens the bucket if necessary.
     fn adjusted_bucket(&mut self, change: &BucketAdjustment) -> Result<BucketIndex, Rejected> {
         let current = self.current_window(&change.bucket)?.start;
-        match self.find(&change.bucket, change.window.unwrap_or(current)) {
+        match self.accounts.find(&change.bucket, change.window.unwrap_or(current)) {
             Some(bucket) => Ok(bucket),
             None => self.current_bucket(&change.bucket),
         }

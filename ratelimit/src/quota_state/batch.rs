@@ -9,14 +9,13 @@
 //! the simulator switches on.
 
 use super::QuotaState;
-use super::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
+use super::accounts::{BucketIndex, LeaseIndex, Recall};
+use super::command::{Batch, Item, Keep, SessionId, Target};
 use super::grant::GrantRequest;
-use super::lease::Recall;
 use super::limits::{MAX_BATCH_ROWS, MAX_ITEMS, MAX_LEASES};
 use super::outcome::{BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, Rejected};
 use super::session::SessionStatus;
 use super::shares::ShareDemand;
-use super::slab::{BucketIndex, LeaseIndex};
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -94,7 +93,7 @@ impl QuotaState {
         // The lease becomes a share if the item wants a share size above 0, and an ordinary lease otherwise. The demand
         // is that of one node.
         self.set_demand(lease, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
-        let bucket = self.leases[lease].bucket;
+        let bucket = self.accounts[lease].bucket;
         let response = match item.keep {
             Keep::Close => {
                 self.end_lease(lease);
@@ -119,12 +118,12 @@ impl QuotaState {
     fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<LeaseIndex, Rejected> {
         let bucket_index = match &item.target {
             Target::Lease(lease) | Target::Share { lease, .. } => {
-                let lease_index = self.own_lease(session, *lease)?;
+                let lease_index = self.accounts.own_lease(session, *lease)?;
                 self.check_totals(lease_index, item)?;
                 return Ok(lease_index);
             }
             Target::Current(_) | Target::Next(_) | Target::Ahead { .. }
-                if self.leases.len() >= MAX_LEASES =>
+                if self.accounts.leases.len() >= MAX_LEASES =>
             {
                 return Err(Rejected::full("leases", MAX_LEASES));
             }
@@ -146,31 +145,21 @@ impl QuotaState {
                 self.bucket_ahead(bucket, *start)?
             }
         };
-        self.open_lease(bucket_index, session)
-    }
-
-    /// The lease with this ID, if it still exists and belongs to `session`.
-    fn own_lease(&self, session: SessionId, id: LeaseId) -> Result<LeaseIndex, Rejected> {
-        let index = LeaseIndex::from(id.index);
-        let lease = self.leases.get(index).ok_or(Rejected::UnknownLease)?;
-        if self.leases.generation(index) != id.generation {
-            return Err(Rejected::UnknownLease);
-        }
-        if lease.session == session { Ok(index) } else { Err(Rejected::NotYours) }
+        self.accounts.open_lease(bucket_index, session)
     }
 
     /// Checks that totals only grow and do not exceed what was granted.
     fn check_totals(&self, lease_index: LeaseIndex, item: &Item) -> Result<(), Rejected> {
-        let lease = &self.leases[lease_index];
+        let lease = &self.accounts[lease_index];
         let refilled = item.target.refilled();
-        let granted = lease.granted.saturating_add(refilled);
-        if refilled > 0 && (granted > MAX_AMOUNT || !self.is_rolling(lease.bucket)) {
+        let granted = lease.granted().saturating_add(refilled);
+        if refilled > 0 && (granted > MAX_AMOUNT || !self.accounts.is_rolling(lease.bucket)) {
             return Err(Rejected::invalid("refilled", "a part of a rolling bucket"));
         }
         // A holder may refill only what it has spent, so its spend must have grown by at least the refill.
-        let min_settled = lease.settled + refilled;
+        let min_settled = lease.settled() + refilled;
         for (field, got, before) in
-            [(Field::Settled, item.settled, min_settled), (Field::Returned, item.returned, lease.returned)]
+            [(Field::Settled, item.settled, min_settled), (Field::Returned, item.returned, lease.returned())]
         {
             if got < before {
                 return Err(Rejected::Impossible { field, bound: before, got });
@@ -181,20 +170,20 @@ impl QuotaState {
             let field = Field::SettledAndReturned;
             return Err(Rejected::Impossible { field, bound: granted, got: used_up });
         }
-        check_overrun(lease.overrun, item.overrun)
+        check_overrun(lease.overrun(), item.overrun)
     }
 
     /// Refills the bucket up to now, and records the increase of the item's totals over the stored ones. Also marks a
     /// pending recall as answered.
     fn apply_totals(&mut self, lease_index: LeaseIndex, item: &Item) {
-        self.refill(self.leases[lease_index].bucket);
+        self.refill(self.accounts[lease_index].bucket);
         self.add_refilled(lease_index, item.target.refilled());
-        let lease = &self.leases[lease_index];
-        let returned = item.returned - lease.returned;
-        let settled = item.settled - lease.settled;
-        let overrun = item.overrun.saturating_sub(lease.overrun);
+        let lease = &self.accounts[lease_index];
+        let returned = item.returned - lease.returned();
+        let settled = item.settled - lease.settled();
+        let overrun = item.overrun.saturating_sub(lease.overrun());
         if returned > 0 {
-            self.give_back(lease_index, returned);
+            self.accounts.give_back(lease_index, returned);
         }
         if settled > 0 {
             self.spend(lease_index, settled);
@@ -205,7 +194,7 @@ impl QuotaState {
         // Mark as covered the part of the lease's overrun that the bucket can pay for now.
         self.cover_overrun(lease_index);
         let now = self.now;
-        let lease = &mut self.leases[lease_index];
+        let lease = &mut self.accounts[lease_index];
         // Any item for the lease counts as the reply to a recall.
         if matches!(lease.recall, Recall::Requested(_)) {
             lease.recall = Recall::Acknowledged(now);
@@ -222,46 +211,43 @@ impl QuotaState {
     }
 
     /// Refills a rolling bucket of the global quota state up to `at`.
-    pub(super) fn refill_until(&mut self, bucket_index: BucketIndex, at: Timestamp) {
-        // Regional groups and the holders of shares refill their own parts, which must not be refilled twice.
-        let elsewhere = self.refilled_elsewhere(bucket_index);
-        let counted = self.counted(bucket_index);
-        let bucket = &mut self.buckets[bucket_index];
-        if let Some(entry) = self.budgets.get(&bucket.budget) {
-            bucket.refill(entry.rule(&bucket.key), elsewhere, counted, at);
+    pub(super) fn refill_until(&mut self, bucket: BucketIndex, at: Timestamp) {
+        self.accounts.refill(bucket, self.refilled_elsewhere(bucket), at);
+    }
+
+    /// Moves a leased amount to spent.
+    pub(super) fn spend(&mut self, lease: LeaseIndex, amount: Amount) {
+        self.accounts.settle(lease, amount);
+        self.count_spend(lease, amount);
+    }
+
+    /// Records spend beyond a lease, as a debt if necessary.
+    pub(super) fn record_overrun(&mut self, lease: LeaseIndex, amount: Amount) {
+        if !fault::planted(PlantedFault::OverrunForgotten) {
+            let amount = self.accounts.add_overrun(lease, amount);
+            self.count_spend(lease, amount);
         }
     }
 
-    /// The part of a bucket that is neither spent nor leased.
-    pub(super) fn free(&self, bucket_index: BucketIndex) -> i128 {
-        let bucket = &self.buckets[bucket_index];
-        self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(entry.rule(&bucket.key)))
-    }
-
-    /// Moves an unspent amount from a lease back to its bucket.
-    pub(super) fn give_back(&mut self, lease_index: LeaseIndex, amount: Amount) {
-        let lease = &mut self.leases[lease_index];
-        lease.returned += amount;
-        let bucket = &mut self.buckets[lease.bucket];
-        bucket.outstanding -= amount;
-        if fault::planted(PlantedFault::ReturnedTwice) {
-            bucket.adjusted += i64::try_from(amount).unwrap_or(0);
-        }
-        self.uncount(lease_index, amount);
-    }
-
-    /// Moves a leased amount to spent, and counts it against the reserve of the holder's region.
-    pub(super) fn spend(&mut self, lease_index: LeaseIndex, amount: Amount) {
-        let lease = &mut self.leases[lease_index];
-        lease.settled += amount;
-        let bucket = &mut self.buckets[lease.bucket];
-        bucket.outstanding -= amount;
-        bucket.spent += amount;
-        let bucket_index = lease.bucket;
-        self.spend_reserved(lease_index, amount);
+    /// Counts a lease's spend against the reserve of its region, and as activity of a shared session.
+    fn count_spend(&mut self, lease: LeaseIndex, amount: Amount) {
+        self.spend_reserved(lease, amount);
         if amount > 0 {
-            self.touch_shared_session(bucket_index);
+            self.touch_shared_session(self.accounts[lease].bucket);
         }
+    }
+
+    /// Marks as covered the part of a lease's overrun that the bucket can pay for. Covered spend no longer counts
+    /// towards what the node may spend without a lease.
+    pub(super) fn cover_overrun(&mut self, index: LeaseIndex) {
+        let lease = &self.accounts[index];
+        let uncovered = lease.overrun() - lease.covered();
+        if uncovered == 0 {
+            return;
+        }
+        let deficit = (-self.free_for(lease.bucket, lease.session)).max(0);
+        let still_uncovered = Amount::try_from(deficit).unwrap_or(uncovered).min(uncovered);
+        self.accounts.cover(index, uncovered - still_uncovered);
     }
 }
 

@@ -8,6 +8,7 @@ use super::quota_state_test::{Harness, ask, budget, minute, name, report, until}
 use super::*;
 use crate::budget::{BucketName, Enforcement, Key};
 use crate::test_rng::TestRng;
+use crate::unit::Amount;
 use crate::window::{Fixed, Period, Window};
 
 fn hours(boundaries: &[u64]) -> Window {

@@ -4,11 +4,11 @@
 //! *calendar* is the list of a budget's window boundaries. A *retired* budget is no longer configured, and is kept only
 //! for its spend. `slot` is the index of a bucket. `broadcast_terms` sends a changed budget to the regional groups.
 
+use super::QuotaState;
+use super::accounts::{BucketIndex, BudgetEntry};
 use super::command::SessionId;
 use super::limits::MAX_BUDGETS;
 use super::outcome::{LeaseNotification, Outcome, Rejected};
-use super::slab::BucketIndex;
-use super::{BudgetEntry, QuotaState, Resizing};
 use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, PlantedFault};
 use crate::overrides::{self, BucketLimit, Overrides};
@@ -16,7 +16,22 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
 
+/// What a change of capacity does to a rolling bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Resizing {
+    /// The bucket keeps its spend.
+    #[default]
+    KeepsSpend,
+    /// The bucket keeps its unspent amount, unless its override changes. This is the effect up to data format 7, which
+    /// every member must reproduce for the log entries that released versions apply too.
+    KeepsContent,
+}
+
 impl QuotaState {
+    /// Sets how buckets are resized, which depends on the cluster's data format. Snapshots do not store it.
+    pub const fn set_resizing(&mut self, resizing: Resizing) {
+        self.resizing = resizing;
+    }
     /// The max number of budgets.
     pub fn max_budgets(&self) -> usize {
         self.max_budgets.unwrap_or(MAX_BUDGETS)
@@ -53,7 +68,7 @@ impl QuotaState {
         {
             return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
-        match self.names.get(&budget.name) {
+        match self.accounts.names.get(&budget.name) {
             Some(id) => self.update_budget(*id, budget, overrides, notifications),
             None => self.create_budget(budget, overrides.unwrap_or(&Overrides::new())),
         }
@@ -61,27 +76,28 @@ impl QuotaState {
 
     fn create_budget(&mut self, budget: &Budget, overrides: &Overrides) -> Outcome {
         self.evict_deleted();
-        if self.budgets.len() >= self.max_budgets() || self.next_budget == u32::MAX {
+        if self.accounts.budgets.len() >= self.max_budgets() || self.accounts.last_budget_id == u32::MAX {
             return Outcome::Rejected(Rejected::full("budgets", self.max_budgets()));
         }
-        // `next_budget` holds the highest ID issued so far.
-        self.next_budget += 1;
-        let id = BudgetId(self.next_budget);
-        let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+        // `last_budget_id` holds the highest ID issued so far.
+        self.accounts.last_budget_id += 1;
+        let id = BudgetId(self.accounts.last_budget_id);
+        let entry = self.accounts.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
         entry.set_overrides(overrides);
-        self.names.insert(budget.name.clone(), id);
+        self.accounts.names.insert(budget.name.clone(), id);
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
     }
 
     /// If the budget table is full, drops the history of the oldest deleted budget that has no open buckets.
     fn evict_deleted(&mut self) {
-        if self.budgets.len() < self.max_budgets() {
+        if self.accounts.budgets.len() < self.max_budgets() {
             return;
         }
-        let evictable = self.budgets.iter().find(|(_, entry)| entry.deleted && entry.open_buckets == 0);
+        let evictable =
+            self.accounts.budgets.iter().find(|(_, entry)| entry.deleted && entry.open_buckets == 0);
         if let Some(id) = evictable.map(|(id, _)| *id) {
-            self.budgets.remove(&id);
+            self.accounts.budgets.remove(&id);
         }
     }
 
@@ -94,7 +110,9 @@ impl QuotaState {
         overrides: Option<&Overrides>,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
-        let Some(entry) = self.budgets.get(&id) else { return Outcome::Rejected(Rejected::UnknownBudget) };
+        let Some(entry) = self.accounts.budgets.get(&id) else {
+            return Outcome::Rejected(Rejected::UnknownBudget);
+        };
         let old = &entry.budget;
         if let Err(rejected) = check_compatible(old, new) {
             return Outcome::Rejected(rejected);
@@ -106,17 +124,16 @@ impl QuotaState {
         // Any change of the overrides may lower the limit of some bucket.
         let lowered = BucketLimit::of(new).is_below(old_default) || *overrides != old_overrides;
         let raised = new.limit > old.limit;
-        let buckets = self.buckets_of(id);
+        let buckets = self.accounts.buckets_of(id);
         let mut old_rule = old.clone();
 
-        // Bring the buckets up to date while the old limit applies. `refill` refills a rolling bucket. Adding a debt of 0
-        // stores the current debt, so that overspend which the old limit has paid for does not become debt again.
+        // Bring the buckets up to date while the old limit applies.
         for bucket in &buckets {
             self.refill(*bucket);
-            self.add_debt(*bucket, 0);
+            self.accounts.update_debt(*bucket);
         }
 
-        if let Some(entry) = self.budgets.get_mut(&id) {
+        if let Some(entry) = self.accounts.budgets.get_mut(&id) {
             let window = merge_window(&entry.budget.window, &new.window);
             entry.budget = Budget { window, ..new.clone() };
             entry.set_overrides(overrides);
@@ -127,15 +144,15 @@ impl QuotaState {
         for bucket in buckets {
             // A deliberate bug, which only the simulator switches on.
             if raised && fault::planted(PlantedFault::RaiseGivesAll) {
-                self.buckets[bucket].adjusted += i64::try_from(self.buckets[bucket].outstanding).unwrap_or(0);
+                self.accounts.adjust(bucket, self.accounts[bucket].outstanding().cast_signed());
             }
-            let old_override = old_overrides.get(&self.buckets[bucket].key);
+            let old_override = old_overrides.get(&self.accounts[bucket].key);
             let old_limit = old_override.copied().unwrap_or(old_default);
             if self.resizing == Resizing::KeepsSpend {
                 // A rolling bucket keeps its spend, so its unspent amount changes along with its capacity. `old_rule`
                 // is reused for every bucket, and is given this bucket's old limit here.
                 old_limit.apply_to(&mut old_rule);
-                self.resize(bucket, &old_rule);
+                self.accounts.resize(bucket, &old_rule, self.now);
             } else {
                 self.resize_in_format_7(bucket, old_limit.capacity, old_override, overrides);
             }
@@ -157,8 +174,8 @@ impl QuotaState {
         old_override: Option<&BucketLimit>,
         new_overrides: &Overrides,
     ) {
-        let bucket = &mut self.buckets[bucket_index];
-        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
+        let bucket = &mut self.accounts.buckets[bucket_index];
+        let Some(entry) = self.accounts.budgets.get(&bucket.budget) else { return };
         let rule = entry.rule(&bucket.key);
         if old_override == new_overrides.get(&bucket.key) {
             bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
@@ -173,8 +190,8 @@ impl QuotaState {
         bucket_index: BucketIndex,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let bucket = &self.buckets[bucket_index];
-        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
+        let bucket = &self.accounts[bucket_index];
+        let Some(entry) = self.accounts.budgets.get(&bucket.budget) else { return };
         if bucket.free(entry.rule(&bucket.key)) < 0 {
             // `None` means that no session is exempt from the recall.
             self.recall(bucket_index, None::<SessionId>, notifications);
@@ -191,11 +208,13 @@ impl QuotaState {
         name: &str,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
-        let Some(id) = self.names.remove(name) else { return Outcome::Rejected(Rejected::UnknownBudget) };
-        if let Some(entry) = self.budgets.get_mut(&id) {
+        let Some(id) = self.accounts.names.remove(name) else {
+            return Outcome::Rejected(Rejected::UnknownBudget);
+        };
+        if let Some(entry) = self.accounts.budgets.get_mut(&id) {
             entry.deleted = true;
         }
-        for bucket in self.buckets_of(id) {
+        for bucket in self.accounts.buckets_of(id) {
             self.recall(bucket, None, notifications);
             self.close_if_over(bucket);
         }
@@ -205,8 +224,10 @@ impl QuotaState {
 
     /// Appends window boundaries to a budget's calendar.
     pub(super) fn extend_calendar(&mut self, name: &str, boundaries: &[Timestamp]) -> Outcome {
-        let Some(&id) = self.names.get(name) else { return Outcome::Rejected(Rejected::UnknownBudget) };
-        let Some(entry) = self.budgets.get_mut(&id) else {
+        let Some(&id) = self.accounts.names.get(name) else {
+            return Outcome::Rejected(Rejected::UnknownBudget);
+        };
+        let Some(entry) = self.accounts.budgets.get_mut(&id) else {
             return Outcome::Rejected(Rejected::UnknownBudget);
         };
         let Window::Fixed(fixed) = &mut entry.budget.window else {
@@ -215,7 +236,7 @@ impl QuotaState {
         if let Err(invalid) = fixed.extend(boundaries, self.now) {
             return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
-        for bucket in self.buckets_of(id) {
+        for bucket in self.accounts.buckets_of(id) {
             // A bucket that was opened after the calendar ran out now learns when its window ends. An expired bucket
             // that stayed open for its debt can now pass the debt to the next window, and close.
             self.resolve_window_end(bucket);
@@ -223,18 +244,6 @@ impl QuotaState {
         }
         self.broadcast_terms(id);
         Outcome::Done
-    }
-
-    /// A budget's open buckets. Scans the buckets until it has found them all.
-    pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<BucketIndex> {
-        // Without the budget, the number of its buckets is unknown, so the scan does not stop early.
-        let open = self.budgets.get(&id).map_or(usize::MAX, |entry| entry.open_buckets as usize);
-        self.buckets
-            .iter()
-            .filter(|(_, bucket)| bucket.budget == id)
-            .map(|(bucket_index, _)| bucket_index)
-            .take(open)
-            .collect()
     }
 }
 

@@ -1,12 +1,14 @@
 //! Edge cases: extreme numbers, long strings, unusual timing and lost messages.
 
+use std::collections::BTreeSet;
+
 use super::command::{Batch, BucketAdjustment, Item, Keep, Target};
 use super::limits::MAX_ITEMS;
 use super::outcome::{BatchVerdict, ItemResponse, NotificationReason, Rejected, Verdict};
 use super::quota_state_test::{Harness, ask, budget, minute, name, report, until, written};
 use super::rows::Change;
 use super::*;
-use crate::unit::{MAX_AMOUNT, Unit};
+use crate::unit::{Amount, MAX_AMOUNT, Unit};
 use crate::window::{Rolling, Window};
 use crate::wire::snapshot::{Reader, Writer};
 
@@ -130,7 +132,7 @@ fn buckets_that_come_and_go_leave_nothing_behind() {
         let lease = harness.ask(round, 1, 2, 2).lease;
         harness.send(round, 1, close(lease, 1, 0, 1));
     }
-    let scheduled: usize = harness.quota_state.due.values().map(BTreeSet::len).sum();
+    let scheduled: usize = harness.quota_state.accounts.due.values().map(BTreeSet::len).sum();
     assert_eq!(scheduled, 1, "one bucket is looked at once");
 }
 

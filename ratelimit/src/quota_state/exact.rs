@@ -14,11 +14,9 @@
 //! `lease` is the index of a lease, and `slot` is the index of a bucket. To *refill* is to refill a rolling bucket.
 
 use super::QuotaState;
+use super::accounts::LeaseIndex;
 use super::grant::GrantRequest;
-use super::lease::Recall;
 use super::outcome::{LeaseNotification, LeaseState, Verdict};
-use super::slab::{BucketIndex, LeaseIndex};
-use crate::unit::{Amount, Unit};
 
 impl QuotaState {
     /// Grants a lease what its requests wait for. If a rolling bucket will have refilled that amount within
@@ -30,17 +28,17 @@ impl QuotaState {
         patience_ms: u64,
         notifications: &mut Vec<LeaseNotification>,
     ) -> LeaseState {
-        let bucket = self.leases[lease].bucket;
+        let bucket = self.accounts[lease].bucket;
         // The grant is an ordinary one in a regional group, and if the lease still has a balance from an ordinary
         // grant.
-        let can_be_exact = self.group_state().is_none() && self.leases[lease].returnable() == 0;
+        let can_be_exact = self.group_state().is_none() && self.accounts[lease].returnable() == 0;
         let mut state = self.grant(lease, request, notifications);
         if !can_be_exact {
             return state;
         }
         self.recall_next_advances(bucket);
 
-        let is_rolling = self.buckets[bucket].supply.is_some();
+        let is_rolling = self.accounts[bucket].has_supply();
         if let Verdict::Exhausted { until } = state.verdict
             && is_rolling
             && until.since(self.now) <= patience_ms
@@ -52,31 +50,9 @@ impl QuotaState {
             return state;
         }
 
-        self.leases[lease].recall = Recall::Needless; // This marks the lease as exact.
+        self.accounts[lease].mark_exact();
         // If the bucket was refilled ahead of time, the node must not use the grant before that time.
-        let refilled_at =
-            self.buckets[bucket].supply.as_ref().map_or(self.now, |supply| supply.progress.upto);
+        let refilled_at = self.accounts[bucket].progress().map_or(self.now, |progress| progress.upto);
         self.lease_state(lease, Verdict::Counted { from: refilled_at.max(self.now) })
-    }
-
-    /// The amount in a bucket's exact leases. It counts as spent, although the nodes have not reported it yet.
-    pub(super) fn counted(&self, bucket_index: BucketIndex) -> Amount {
-        let bucket = &self.buckets[bucket_index];
-        // Only limits on requests have exact leases, so the leases of other buckets need not be read.
-        if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.budget.unit != Unit::Requests) {
-            return 0;
-        }
-        self.bucket_leases(bucket).map(|(_, lease)| lease.outstanding() - lease.returnable()).sum()
-    }
-
-    /// Keeps a rolling bucket within its burst after a lease has returned `amount`. If the lease is exact, that amount
-    /// counted as spent, so the bucket may have refilled it already.
-    pub(super) fn uncount(&mut self, lease: LeaseIndex, amount: Amount) {
-        let record = &self.leases[lease];
-        let bucket = &mut self.buckets[record.bucket];
-        let is_exact = record.recall == Recall::Needless;
-        if is_exact && let Some(entry) = self.budgets.get(&bucket.budget) {
-            bucket.shrink(entry.rule(&bucket.key), amount);
-        }
     }
 }

@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
+use super::accounts::{BucketIndex, LeaseIndex};
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, Outcome};
 use super::regions::UnconfirmedRestore;
 use super::session::SessionStatus;
-use super::slab::{BucketIndex, LeaseIndex};
-use crate::budget::{BudgetId, Enforcement};
+use crate::budget::BudgetId;
 use crate::time::{DAY_MS, Timestamp};
 use crate::unit::Amount;
 
@@ -104,10 +104,10 @@ impl QuotaState {
                 continue;
             }
             let mut leases = BTreeMap::new();
-            for lease_index in self.leases_of(session).collect::<Vec<_>>() {
-                let lease = &self.leases[lease_index];
+            for lease_index in self.accounts.leases_of(session).collect::<Vec<_>>() {
+                let lease = &self.accounts[lease_index];
                 let balance = lease.outstanding();
-                if self.is_rolling(lease.bucket) {
+                if self.accounts.is_rolling(lease.bucket) {
                     // A rolling bucket refills what was forfeited, so restoring the lease would count it twice.
                     self.forfeit(lease_index);
                 } else if balance > 0 {
@@ -124,7 +124,7 @@ impl QuotaState {
     /// In a regional quota state, has the next report include the lease's bucket.
     fn report_to_global(&mut self, lease: LeaseIndex) {
         if self.group_state().is_some() {
-            self.mark_changed(self.leases[lease].bucket);
+            self.mark_changed(self.accounts[lease].bucket);
         }
     }
 
@@ -135,7 +135,7 @@ impl QuotaState {
             let forfeit = Forfeit { amount, at: write_off.at };
             // A regional group must also undo the forfeit that it has reported. If it cannot, the forfeit stays.
             let is_regional = self.group_state().is_some();
-            if is_regional && !self.unreport_forfeit(self.leases[lease].bucket, forfeit) {
+            if is_regional && !self.unreport_forfeit(self.accounts[lease].bucket, forfeit) {
                 continue;
             }
             self.restore_lease(lease, forfeit);
@@ -144,31 +144,14 @@ impl QuotaState {
 
     /// Moves a forfeited amount back into its lease.
     pub(super) fn restore_lease(&mut self, lease: LeaseIndex, forfeit: Forfeit) {
-        let bucket = self.leases[lease].bucket;
-        let budget = self.buckets[bucket].budget;
-        let amount = forfeit.amount.min(self.leases[lease].settled);
+        let bucket = self.accounts[lease].bucket;
+        let budget = self.accounts[bucket].budget;
+        let amount = forfeit.amount.min(self.accounts[lease].settled());
 
         // What an operator has returned no longer counts as spent, so it cannot be taken off the spend again.
         let was_returned = self.forfeits.returned_at.get(&budget).is_some_and(|at| *at >= forfeit.at);
-        let still_forfeited = if was_returned { 0 } else { amount.min(self.forfeited_in(bucket)) };
-        let missing = amount - still_forfeited;
-        if missing > 0 {
-            self.allow_overdraft(bucket, missing);
-        }
-
-        self.cancel_forfeit(bucket, still_forfeited);
-        self.leases[lease].settled -= amount;
-        self.buckets[bucket].outstanding += amount;
-    }
-
-    /// Prepares a bucket for a charge of `amount` that others may have spent already. What the bucket cannot pay
-    /// becomes debt.
-    fn allow_overdraft(&mut self, bucket: BucketIndex, amount: Amount) {
-        let Some(entry) = self.budgets.get_mut(&self.buckets[bucket].budget) else { return };
-        entry.overran = true;
-        if entry.budget.enforcement != Enforcement::Shadow {
-            self.add_debt(bucket, amount);
-        }
+        let still_forfeited = if was_returned { 0 } else { amount.min(self.accounts.forfeited_in(bucket)) };
+        self.accounts.restore(lease, amount, still_forfeited);
     }
 
     /// Returns the forfeited amounts of one budget, or of all, to their open buckets.
@@ -178,40 +161,23 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
         let is_selected =
-            |bucket: &BucketIndex| budget.is_none_or(|budget| self.buckets[*bucket].budget == budget);
-        let buckets: Vec<BucketIndex> = self.forfeited.keys().copied().filter(is_selected).collect();
+            |bucket: &BucketIndex| budget.is_none_or(|budget| self.accounts[*bucket].budget == budget);
+        let buckets: Vec<BucketIndex> = self.accounts.buckets_with_forfeits().filter(is_selected).collect();
         for bucket in buckets {
-            let amount = self.forfeited_in(bucket);
+            let amount = self.accounts.forfeited_in(bucket);
             self.refill(bucket);
             // A rolling bucket may have refilled since the forfeit, and must not grow beyond its capacity.
-            let refilled = amount.saturating_sub(self.buckets[bucket].missing(self.rule_of(bucket)));
-            if let Some(supply) = &mut self.buckets[bucket].supply {
-                supply.total = supply.total.saturating_sub(refilled);
-            }
-            self.cancel_forfeit(bucket, amount);
-            self.forfeits.returned_at.insert(self.buckets[bucket].budget, self.now);
+            let refilled =
+                amount.saturating_sub(self.accounts[bucket].missing(self.accounts.rule_of(bucket)));
+            self.accounts.remove_supply(bucket, refilled);
+            self.accounts.cancel_forfeit(bucket, amount);
+            self.forfeits.returned_at.insert(self.accounts[bucket].budget, self.now);
 
             self.send_availability(bucket);
             self.notify_all_denied(bucket, notifications);
             self.close_if_over(bucket);
         }
         Outcome::Done
-    }
-
-    /// The part of a bucket's spend that was forfeited.
-    pub(super) fn forfeited_in(&self, bucket: BucketIndex) -> Amount {
-        self.forfeited.get(&bucket).copied().unwrap_or(0)
-    }
-
-    /// Stops counting a forfeited amount as spent.
-    fn cancel_forfeit(&mut self, bucket: BucketIndex, amount: Amount) {
-        self.buckets[bucket].spent -= amount;
-        let rest = self.forfeited_in(bucket) - amount;
-        if rest > 0 {
-            self.forfeited.insert(bucket, rest);
-        } else {
-            self.forfeited.remove(&bucket);
-        }
     }
 
     /// Ends the leases that can no longer be restored, and drops the records that are no longer needed.

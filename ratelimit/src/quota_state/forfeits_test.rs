@@ -4,6 +4,7 @@ use super::edges_test::close;
 use super::outcome::{ItemResponse, LeaseState};
 use super::quota_state_test::{Harness, budget, name};
 use super::*;
+use crate::unit::Amount;
 use crate::window::{Fixed, Period, Rolling, Window};
 
 const WRITE_OFF: Command = Command::WriteOff { node: NodeId(1) };

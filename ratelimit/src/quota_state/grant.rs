@@ -10,22 +10,17 @@
 //! `group_state` is set only in the quota state of a regional group.
 
 use super::QuotaState;
-use super::bucket::Bucket;
+use super::accounts::{BucketIndex, Lease, LeaseIndex, Recall};
 use super::command::{Item, Keep, SessionId};
-use super::lease::{BucketLeases, Lease, Recall};
 use super::outcome::{LeaseNotification, LeaseState, NotificationReason, Verdict};
 use super::regions::Urgency;
 use super::session::is_superseded;
-use super::slab::{BucketIndex, LeaseIndex};
-use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
 
 /// One grant is at most a holder's equal part of the free amount, divided by this number. With 2, grants shrink as the
 /// bucket empties, so the last tokens do not sit unused on one node, yet no lease is so small that every request costs
 /// a round trip.
 const PORTIONS_PER_HOLDER: u64 = 2;
-/// Interval between recalls of a lease whose holder kept its balance or did not respond.
-pub(super) const RECALL_RETRY_MS: u64 = 500;
 /// Retry interval when an unresponsive node holds the missing amount, because the node may return.
 pub(super) const SILENT_RETRY_MS: u64 = 5_000;
 
@@ -86,7 +81,7 @@ impl QuotaState {
         request: GrantRequest,
         notifications: &mut Vec<LeaseNotification>,
     ) -> LeaseState {
-        let lease = &self.leases[lease_index];
+        let lease = &self.accounts[lease_index];
         let bucket = lease.bucket;
         let session = lease.session;
         let verdict = match self.decide(lease_index, request) {
@@ -95,16 +90,16 @@ impl QuotaState {
                     // The waiting request is served, so shares and groups no longer have to leave room for it.
                     self.set_need(lease_index, 0);
                 }
-                self.add_grant(lease_index, amount);
+                self.accounts.add_grant(lease_index, amount);
                 Verdict::Granted
             }
             Decision::Deny(verdict) => {
-                self.remember_denied(lease_index, request.need);
+                self.accounts.remember_denied(lease_index, request.need);
                 self.watch_shared_session(bucket);
                 verdict
             }
             Decision::Recall => {
-                self.remember_denied(lease_index, request.need);
+                self.accounts.remember_denied(lease_index, request.need);
                 // Make shares and groups leave room for the request, so that they do not take what the recall brings.
                 self.set_need(lease_index, request.need);
                 self.recall(bucket, Some(session), notifications);
@@ -115,12 +110,12 @@ impl QuotaState {
     }
 
     pub(super) fn lease_state(&self, lease_index: LeaseIndex, verdict: Verdict) -> LeaseState {
-        let lease = &self.leases[lease_index];
+        let lease = &self.accounts[lease_index];
         LeaseState {
-            lease: self.lease_id(lease_index),
-            window: self.buckets[lease.bucket].window,
-            granted: lease.granted,
-            covered: lease.covered,
+            lease: self.accounts.lease_id(lease_index),
+            window: self.accounts[lease.bucket].window,
+            granted: lease.granted(),
+            covered: lease.covered(),
             verdict,
             recalled: matches!(lease.recall, Recall::Requested(_)),
             scarce: self.is_scarce(lease.bucket),
@@ -133,10 +128,10 @@ impl QuotaState {
         let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
 
-        let bucket = &self.buckets[bucket];
-        let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
+        let bucket = &self.accounts[bucket];
+        let Some(entry) = self.accounts.budgets.get(&bucket.budget) else { return false };
         let unspent =
-            bucket.free(entry.rule(&bucket.key)) + i128::from(bucket.outstanding) + i128::from(elsewhere);
+            bucket.free(entry.rule(&bucket.key)) + i128::from(bucket.outstanding()) + i128::from(elsewhere);
         unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(entry.rule(&bucket.key)))
     }
 
@@ -146,18 +141,18 @@ impl QuotaState {
             return Decision::Grant(0); // Only a report: an earlier denial still stands.
         }
 
-        self.clear_denial(lease_index);
+        self.accounts.clear_denial(lease_index);
         if let Some(verdict) = self.unconditional_denial(lease_index) {
             return Decision::Deny(verdict);
         }
 
-        let lease = &self.leases[lease_index];
+        let lease = &self.accounts[lease_index];
         let bucket = lease.bucket;
         let session = lease.session;
         // A lease's granted total must not exceed `MAX_AMOUNT`. The holder closes such a lease when it is idle, and
         // opens another.
-        let headroom = MAX_AMOUNT.saturating_sub(lease.granted);
-        let mut holders = self.buckets[bucket].leases;
+        let headroom = MAX_AMOUNT.saturating_sub(lease.granted());
+        let mut holders = self.accounts[bucket].leases;
 
         self.refill(bucket);
         if self.group_state().is_some() {
@@ -181,9 +176,9 @@ impl QuotaState {
 
     /// The reason that a lease gets nothing however much its bucket has, if there is one.
     fn unconditional_denial(&self, lease_index: LeaseIndex) -> Option<Verdict> {
-        let lease = &self.leases[lease_index];
-        let bucket = &self.buckets[lease.bucket];
-        if self.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
+        let lease = &self.accounts[lease_index];
+        let bucket = &self.accounts[lease.bucket];
+        if self.accounts.budgets.get(&bucket.budget).is_none_or(|entry| entry.deleted) {
             // `NotKept` tells the node that the budget was deleted.
             return Some(Verdict::NotKept);
         }
@@ -201,8 +196,8 @@ impl QuotaState {
     /// Determines why `request` gets nothing from a bucket, checking the most permanent reason first. A
     /// regional group uses `refuse_borrowed` instead.
     fn refuse(&self, bucket_index: BucketIndex, request: GrantRequest, shortfall: Shortfall) -> Decision {
-        let bucket = &self.buckets[bucket_index];
-        let rule = self.rule_of(bucket_index);
+        let bucket = &self.accounts[bucket_index];
+        let rule = self.accounts.rule_of(bucket_index);
         let Shortfall { idle, missing, silent, may_recall, is_held } = shortfall;
         let capacity = bucket.capacity(rule);
         if request.need.saturating_add(idle) > capacity {
@@ -225,7 +220,7 @@ impl QuotaState {
 
     /// Finds out who holds what the lease `requester` needs, and whether it can come back.
     fn shortfall(&self, requester: LeaseIndex, request: GrantRequest) -> Shortfall {
-        let own = &self.leases[requester];
+        let own = &self.accounts[requester];
         let idle = request.idle.min(own.returnable());
         let withheld = self.withheld(own.bucket, own.session);
         // The session's own running requests will also end.
@@ -236,8 +231,8 @@ impl QuotaState {
         // No recall can bring the advances of silent groups, or other regions' reserves.
         let out_of_reach = withheld.silent + withheld.reserved_unspent;
         // The most that could become available. The running requests may use less than they have reserved.
-        let mut recoverable = self.free(own.bucket) - out_of_reach + i128::from(own_reserved);
-        for (lease_index, lease) in self.bucket_leases(&self.buckets[own.bucket]) {
+        let mut recoverable = self.accounts.free(own.bucket) - out_of_reach + i128::from(own_reserved);
+        for (lease_index, lease) in self.accounts.bucket_leases(own.bucket) {
             if lease_index == requester || lease.returnable() == 0 {
                 continue;
             }
@@ -253,10 +248,10 @@ impl QuotaState {
             }
             match lease.recall {
                 // The holder has just replied to a recall, so it is using what it kept.
-                Recall::Acknowledged(at) if self.now.since(at) < RECALL_RETRY_MS => is_held = true,
+                Recall::Acknowledged(_) if !lease.is_recall_due(self.now) => is_held = true,
                 Recall::No | Recall::Requested(_) | Recall::Acknowledged(_) => may_recall = true,
                 // An exact lease was skipped above, because nothing of it is returnable.
-                Recall::Needless => {}
+                Recall::Exact => {}
             }
         }
         let missing = Amount::try_from(i128::from(request.need) - recoverable).unwrap_or(0);
@@ -266,42 +261,6 @@ impl QuotaState {
             silent: Amount::try_from(silent).unwrap_or(Amount::MAX),
             may_recall,
             is_held,
-        }
-    }
-
-    /// Records the amount that a lease was denied, so that the holder is notified when it becomes
-    /// available.
-    fn remember_denied(&mut self, lease_index: LeaseIndex, need: Amount) {
-        let lease = &mut self.leases[lease_index];
-        lease.denied_need = need;
-        if need > 0 {
-            self.buckets[lease.bucket].denied += 1;
-        }
-    }
-
-    /// Forgets that a lease was denied, if it was.
-    fn clear_denial(&mut self, lease_index: LeaseIndex) {
-        let lease = &mut self.leases[lease_index];
-        if lease.denied_need > 0 {
-            lease.denied_need = 0;
-            self.buckets[lease.bucket].denied -= 1;
-        }
-    }
-
-    /// Adds `amount` to a lease.
-    pub(super) fn add_grant(&mut self, lease_index: LeaseIndex, amount: Amount) {
-        if amount == 0 {
-            return;
-        }
-        let lease = &mut self.leases[lease_index];
-        lease.granted += amount;
-        // A new grant may be recalled at once, even if the holder has just replied to a recall or had an exact lease.
-        if matches!(lease.recall, Recall::Acknowledged(_) | Recall::Needless) {
-            lease.recall = Recall::No;
-        }
-        // A planted fault is a deliberate bug, which only the simulator switches on.
-        if !fault::planted(PlantedFault::GrantUncounted) {
-            self.buckets[lease.bucket].outstanding += amount;
         }
     }
 
@@ -319,18 +278,12 @@ impl QuotaState {
 
         let now = self.now;
         // Walk the bucket's linked list of leases.
-        let mut next = self.buckets[bucket].first_lease;
-        while let Some(lease) = self.leases.get_mut(next) {
+        let mut next = self.accounts[bucket].first_lease();
+        while let Some(lease) = self.accounts.leases.get_mut(next) {
             let lease_index = next;
             next = lease.next;
-            let due = match lease.recall {
-                Recall::No => true,
-                Recall::Needless => false,
-                // The holder may not have received the last recall.
-                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
-            };
             // Groups were recalled above, and shares are resized below.
-            if !due
+            if !lease.is_recall_due(now)
                 || lease.outstanding() == 0
                 || Some(lease.session) == except
                 || self.regions.is_group(lease.session)
@@ -342,7 +295,7 @@ impl QuotaState {
             let session = lease.session;
             notifications.push(LeaseNotification {
                 session,
-                lease: self.lease_id(lease_index),
+                lease: self.accounts.lease_id(lease_index),
                 reason: NotificationReason::Recalled,
             });
         }
@@ -352,7 +305,7 @@ impl QuotaState {
     /// Passes on an amount that may have become free in a bucket: first to waiting groups, then to shares. Then it
     /// notifies the denied sessions whose need can now be met. The bucket may have just been closed.
     pub(super) fn notify_denied(&mut self, bucket: BucketIndex, notifications: &mut Vec<LeaseNotification>) {
-        if self.buckets.get(bucket).is_none() {
+        if self.accounts.buckets.get(bucket).is_none() {
             return;
         }
         if self.group_state().is_some() {
@@ -360,15 +313,16 @@ impl QuotaState {
         }
         self.serve_groups(bucket);
         self.rebalance_shares(bucket, notifications);
-        let state = &self.buckets[bucket];
+        let state = &self.accounts[bucket];
         let is_over = || {
-            self.budgets.get(&state.budget).is_none_or(|entry| entry.deleted) || state.window.end <= self.now
+            self.accounts.budgets.get(&state.budget).is_none_or(|entry| entry.deleted)
+                || state.window.end <= self.now
         };
         if state.denied == 0 || is_over() {
             return; // An expired or deleted bucket grants nothing, even if it has a balance.
         }
         self.refill(bucket);
-        let free = self.free(bucket);
+        let free = self.accounts.free(bucket);
         // The first comparison is only a cheap filter. The second also allows for what is withheld from the session.
         self.notify_changed(bucket, notifications, |quota_state, lease| {
             i128::from(lease.denied_need) <= free
@@ -392,24 +346,19 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
         helps: impl Fn(&Self, &Lease) -> bool,
     ) {
-        let mut next = self.buckets[bucket].first_lease;
-        while let Some(lease) = self.leases.get(next) {
+        let mut next = self.accounts[bucket].first_lease();
+        while let Some(lease) = self.accounts.leases.get(next) {
             let lease_index = next;
             next = lease.next;
             if lease.denied_need > 0 && helps(self, lease) {
                 notifications.push(LeaseNotification {
                     session: lease.session,
-                    lease: self.lease_id(lease_index),
+                    lease: self.accounts.lease_id(lease_index),
                     reason: NotificationReason::Changed,
                 });
-                self.leases[lease_index].denied_need = 0;
-                self.buckets[bucket].denied -= 1;
+                self.accounts.clear_denial(lease_index);
             }
         }
-    }
-
-    pub(super) fn bucket_leases<'a>(&'a self, bucket: &Bucket) -> BucketLeases<'a> {
-        BucketLeases { leases: &self.leases, at: bucket.first_lease }
     }
 }
 

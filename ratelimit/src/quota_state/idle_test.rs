@@ -4,6 +4,7 @@ use super::edges_test::{close, set};
 use super::quota_state_test::{Harness, budget, name};
 use super::*;
 use crate::selector::Dimension;
+use crate::unit::Amount;
 use crate::window::Window;
 
 fn per_session(idle_ms: u64) -> Budget {

@@ -12,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::QuotaState;
+use super::accounts::BucketIndex;
 use super::command::SessionId;
 use super::limits::{MAX_JOB_PARTS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
 use super::outcome::{LeaseNotification, Rejected};
 use super::rows::{Row, RowKey};
-use super::slab::BucketIndex;
-use super::{BudgetEntry, QuotaState};
 use crate::budget::{BucketName, Enforcement};
 use crate::time::Timestamp;
-use crate::unit::{Amount, MAX_AMOUNT};
+use crate::unit::Amount;
 use crate::window::{RefillProgress, Window};
 
 /// No session has this ID. A job is in no region, so it cannot use a region's reserve.
@@ -119,15 +119,6 @@ pub enum LateRefunds {
     Dropped,
 }
 
-impl BudgetEntry {
-    /// Lowers the total of the closed window that began at `start`. Forfeited amounts are never refunded.
-    fn refund_closed(&mut self, start: Timestamp, amount: Amount) {
-        // Old windows have been merged into `earlier`.
-        let closed = self.closed.get_mut(&start).unwrap_or(&mut self.earlier);
-        closed.spent -= amount.min(closed.spent.saturating_sub(closed.forfeited));
-    }
-}
-
 impl QuotaState {
     /// Sets how late refunds are handled, which depends on the cluster's data format. Snapshots do not store it.
     pub const fn set_late_refunds(&mut self, late_refunds: LateRefunds) {
@@ -216,9 +207,9 @@ impl QuotaState {
 
         let mut reserved = Vec::new();
         for (bucket_index, (bucket, amount)) in buckets.into_iter().zip(parts) {
-            self.buckets[bucket_index].spent += amount;
+            self.accounts.charge(bucket_index, *amount);
             self.touch_shared_session(bucket_index);
-            let start = self.buckets[bucket_index].window.start;
+            let start = self.accounts[bucket_index].window.start;
             reserved.push(JobPart { bucket: bucket.clone(), start, amount: *amount });
             self.send_availability(bucket_index);
             self.close_if_over(bucket_index);
@@ -249,12 +240,12 @@ impl QuotaState {
         let mut leased = Vec::new();
         for (part, (&bucket_index, (name, amount))) in (0..).zip(buckets.iter().zip(parts)) {
             self.refill(bucket_index);
-            let is_shadow = self.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
-            let bucket = &self.buckets[bucket_index];
+            let is_shadow = self.accounts.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
+            let bucket = &self.accounts[bucket_index];
             let withheld = self.withheld(bucket_index, NO_SESSION);
             // What the bucket could pay if all leases were returned. The advances of unresponsive groups and the
             // regions' reserves stay out of reach.
-            let at_best = self.free(bucket_index) + i128::from(bucket.outstanding)
+            let at_best = self.accounts.free(bucket_index) + i128::from(bucket.outstanding())
                 - withheld.silent
                 - withheld.reserved_unspent;
             // A shadow budget never refuses. `is_leased` tells the caller that a recall may free the amount.
@@ -282,8 +273,8 @@ impl QuotaState {
         at: Timestamp,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let bucket = self.find(&part.bucket, part.start);
-        let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
+        let bucket = self.accounts.find(&part.bucket, part.start);
+        let Some(entry) = self.accounts.budgets.get_mut(&part.bucket.budget) else { return };
         let Some(bucket) = bucket else {
             // The bucket has closed, so correct the budget's history. A rolling bucket needs no refund, because it
             // closed when it was full again.
@@ -300,12 +291,12 @@ impl QuotaState {
             let refilled =
                 rolling.refill(limit, &mut RefillProgress { upto: at, remainder: 0 }, self.now, unused);
             self.refill(bucket);
-            (unused - refilled).min(self.buckets[bucket].missing(self.rule_of(bucket)))
+            (unused - refilled).min(self.accounts[bucket].missing(self.accounts.rule_of(bucket)))
         } else {
             self.refund_if_reopened(bucket, part, unused);
             unused
         };
-        self.buckets[bucket].spent -= refund.min(self.refundable(bucket));
+        self.accounts.refund(bucket, refund);
         self.send_availability(bucket);
         self.notify_all_denied(bucket, notifications);
         self.close_if_over(bucket);
@@ -314,17 +305,12 @@ impl QuotaState {
     /// Refunds to the window's closed total the part of `unused` that exceeds the open bucket's spend. There is such a
     /// part if the bucket was closed and reopened; see [`LateRefunds`].
     fn refund_if_reopened(&mut self, bucket: BucketIndex, part: &JobPart, unused: Amount) {
-        let beyond_bucket = unused.saturating_sub(self.refundable(bucket));
+        let beyond_bucket = unused.saturating_sub(self.accounts.refundable(bucket));
         if self.late_refunds == LateRefunds::Recorded
-            && let Some(entry) = self.budgets.get_mut(&part.bucket.budget)
+            && let Some(entry) = self.accounts.budgets.get_mut(&part.bucket.budget)
         {
             entry.refund_closed(part.start, beyond_bucket);
         }
-    }
-
-    /// A bucket's spend without its forfeits, which are never refunded.
-    fn refundable(&self, bucket: BucketIndex) -> Amount {
-        self.buckets[bucket].spent - self.forfeited_in(bucket)
     }
 
     /// Charges what a job cost beyond its reservation, as a debt if necessary.
@@ -332,16 +318,11 @@ impl QuotaState {
         if excess == 0 {
             return;
         }
-        let bucket = self.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
+        let bucket =
+            self.accounts.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
         let Some(bucket) = bucket else { return };
-        let Some(entry) = self.budgets.get_mut(&part.bucket.budget) else { return };
-
-        entry.overran = true;
-        let is_shadow = entry.budget.enforcement == Enforcement::Shadow;
-        let excess = excess.min(MAX_AMOUNT.saturating_sub(self.buckets[bucket].spent));
         self.refill(bucket);
-        self.add_debt(bucket, if is_shadow { 0 } else { excess });
-        self.buckets[bucket].spent += excess;
+        self.accounts.overdraw(bucket, excess);
         self.limit_changed(bucket, notifications);
         self.close_if_over(bucket);
     }

@@ -21,27 +21,21 @@
 //! - A session that has stopped responding is *silent*, and is then *fenced*: no request waits for its leases.
 //! - To *forfeit* a lease is to count its balance as spent, because its holder will never report.
 
+mod accounts;
 mod adjust;
 mod batch;
-mod bucket;
-mod check;
 mod close;
 pub mod command;
-mod debt;
 mod define;
 mod exact;
 mod forfeits;
 mod grant;
-mod index;
 pub mod jobs;
-mod lease;
 pub mod limits;
 mod open;
 pub mod outcome;
-mod overridden;
 mod reconcile;
 pub mod regions;
-mod resize;
 mod rewind;
 pub mod rows;
 mod session;
@@ -50,7 +44,6 @@ mod share_refill;
 mod share_sizes;
 mod shared_session;
 mod shares;
-mod slab;
 mod slots;
 mod snapshot;
 mod tick;
@@ -58,30 +51,25 @@ mod timeline;
 mod top_ups;
 mod view;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use self::bucket::Bucket;
+use self::accounts::{Accounts, BucketIndex};
 use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
 use self::forfeits::Forfeits;
-use self::index::Index;
 use self::jobs::Jobs;
-use self::lease::Lease;
 use self::outcome::{Applied, LeaseNotification, Outcome};
 use self::regions::{EndedGroup, Exemptions, GroupDemand, Regions, Rules};
-use self::resize::Excess;
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::shares::Shares;
-use self::slab::{BucketIndex, LeaseIndex, Slab};
 use self::timeline::Timeline;
-use crate::budget::{Budget, BudgetId, Key};
-use crate::time::{Span, Timestamp};
-use crate::unit::Amount;
+use crate::budget::{Budget, BudgetId};
+use crate::time::Timestamp;
 
-pub use check::Violation;
-pub use resize::Resizing;
+pub use accounts::{ClosedWindow, Violation};
+pub use define::Resizing;
 pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
 pub use snapshot::{QuotaStateRestorer, RestoreError, SECTIONS};
 pub use timeline::TimeAhead;
@@ -94,20 +82,9 @@ pub struct QuotaState {
     now: Timestamp,
     /// What is needed to recover from a wrong clock.
     timeline: Timeline,
-    budgets: BTreeMap<BudgetId, BudgetEntry>,
-    names: BTreeMap<String, BudgetId>,
-    /// The highest budget ID issued so far. The next budget gets this plus 1.
-    next_budget: u32,
-    buckets: Slab<BucketIndex, Bucket>,
-    leases: Slab<LeaseIndex, Lease>,
-    /// By bucket, the part of `spent` that closed sessions forfeited.
-    forfeited: BTreeMap<BucketIndex, Amount>,
+    accounts: Accounts,
     /// What is needed to undo forfeits.
     forfeits: Forfeits,
-    /// By bucket, the spend beyond leases. It is a debt to the extent that the bucket cannot pay for it. See `debt`.
-    overruns: BTreeMap<BucketIndex, Amount>,
-    /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
-    excess: BTreeMap<BucketIndex, Excess>,
     /// By bucket, the top-ups that were not taken back.
     top_ups: BTreeMap<BucketIndex, TopUps>,
     /// This and the next five fields select behavior that depends on the cluster's data format.
@@ -121,7 +98,7 @@ pub struct QuotaState {
     max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,
     /// The highest session ID issued so far. The next session gets this plus 1.
-    next_session: u32,
+    last_session_id: u32,
     /// The latest incarnation of each node.
     incarnations: BTreeMap<NodeId, u64>,
     rows: Rows,
@@ -140,67 +117,6 @@ pub struct QuotaState {
     exemptions: Exemptions,
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
-    /// The leases of each session. Derived from `leases`.
-    session_leases: BTreeMap<SessionId, BTreeSet<LeaseIndex>>,
-    /// The buckets to check, by due time. Derived from `buckets`.
-    due: BTreeMap<Timestamp, BTreeSet<BucketIndex>>,
-    /// Derived from `buckets`.
-    index: Index,
-}
-
-/// A budget and the history of its windows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BudgetEntry {
-    pub(crate) budget: Budget,
-    pub(crate) deleted: bool,
-    pub(crate) open_buckets: u32,
-    /// Whether the limit was ever lowered, an override changed, or an operator debited a bucket. The invariant check
-    /// accepts a negative free amount only with this, with `overran`, or in a shadow budget.
-    pub(crate) lowered: bool,
-    /// Whether any of the budget's buckets ever had spend beyond a lease.
-    pub(crate) overran: bool,
-    /// The most recent closed windows.
-    pub(crate) closed: BTreeMap<Timestamp, ClosedWindow>,
-    /// The total of all older windows.
-    pub(crate) earlier: ClosedWindow,
-    /// The part of a rolling limit that disconnected regional groups currently refill on their own. Derived from the
-    /// groups.
-    #[serde(skip)]
-    pub(crate) ceded: Amount,
-    /// The rules of the buckets that have an override (see `overridden`). Stored in a snapshot section of their own.
-    #[serde(skip)]
-    pub(crate) overridden: BTreeMap<Key, Budget>,
-}
-
-impl BudgetEntry {
-    const fn new(budget: Budget) -> Self {
-        Self {
-            budget,
-            deleted: false,
-            open_buckets: 0,
-            lowered: false,
-            overran: false,
-            closed: BTreeMap::new(),
-            earlier: ClosedWindow::EMPTY,
-            ceded: 0,
-            overridden: BTreeMap::new(),
-        }
-    }
-}
-
-/// The totals of a window's closed buckets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClosedWindow {
-    /// The window. For merged windows, from the start of the first to the end of the last.
-    pub window: Span,
-    /// The number of buckets.
-    pub buckets: u64,
-    /// Total spend, including forfeits.
-    pub spent: Amount,
-    /// The part of `spent` that lost sessions forfeited.
-    pub forfeited: Amount,
-    /// Net operator adjustments.
-    pub adjusted: i64,
 }
 
 /// An adjustment and the time at which it was applied.
@@ -215,7 +131,7 @@ pub struct AppliedAdjustment {
 impl QuotaState {
     /// Creates an empty quota state. `seed` only affects an in-memory hash index, so each member may use its own.
     pub fn new(seed: u64) -> Self {
-        Self { index: Index::new(seed), ..Self::default() }
+        Self { accounts: Accounts::new(seed), ..Self::default() }
     }
 
     /// Applies one command from the log. `stamp` is the time at the leader that proposed it. An older stamp does not
@@ -247,8 +163,26 @@ impl QuotaState {
                 .job_command(command, &mut notifications)
                 .map_or_else(Outcome::Rejected, |()| Outcome::Done),
         };
-        debug_assert_eq!(self.check_if_small(), Ok(()), "after {command:?}");
+        if self.accounts.is_small() {
+            debug_assert_eq!(self.check(), Ok(()), "after {command:?}");
+        }
         Applied { outcome, notifications }
+    }
+
+    /// Checks every bucket, lease and sum.
+    pub fn check(&self) -> Result<(), Violation> {
+        self.accounts.check()?;
+        for (index, lease) in self.accounts.leases.iter() {
+            if !self.sessions.contains_key(&lease.session) {
+                return Err(Violation(format!("lease {index} is missing from its session: {lease:?}")));
+            }
+        }
+        for (bucket, top_ups) in &self.top_ups {
+            if self.accounts.buckets.get(*bucket).is_none() || top_ups.total() <= 0 {
+                return Err(Violation(format!("bucket {bucket} is missing or has no top-ups: {top_ups:?}")));
+            }
+        }
+        Ok(())
     }
 
     /// See [`Rows::archive`].
@@ -267,12 +201,11 @@ impl QuotaState {
     /// Returns all leases to their buckets, and removes all sessions and regional groups. This is only correct for a
     /// copy of the quota state that starts a new cluster, whose nodes hold nothing.
     pub fn release_all(&mut self) {
-        for lease in self.leases.indexes() {
+        for lease in self.accounts.leases.indexes() {
             self.end_lease(lease);
         }
         self.remove_all_groups();
         self.sessions.clear();
-        self.session_leases.clear();
         self.incarnations.clear();
         self.forfeits = Forfeits::default();
     }

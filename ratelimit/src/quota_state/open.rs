@@ -15,13 +15,9 @@
 //! the current window is unknown.
 
 use super::QuotaState;
-use super::bucket::Bucket;
-use super::command::SessionId;
-use super::index::BucketLookup;
-use super::lease::Lease;
-use super::limits::{MAX_BUCKETS, MAX_LEASES};
+use super::accounts::BucketIndex;
+use super::limits::MAX_BUCKETS;
 use super::outcome::Rejected;
-use super::slab::{BucketIndex, LeaseIndex};
 use crate::budget::BucketName;
 use crate::fault::{self, PlantedFault};
 use crate::key::MAX_KEY_BYTES;
@@ -57,14 +53,14 @@ impl QuotaState {
 
     /// Replaces a bucket's provisional window (see `bucket_to_charge`) with the real one, if the calendar now has it.
     pub(super) fn resolve_window_end(&mut self, bucket_index: BucketIndex) {
-        let bucket = &self.buckets[bucket_index];
-        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
+        let bucket = &self.accounts[bucket_index];
+        let Some(entry) = self.accounts.budgets.get(&bucket.budget) else { return };
         let is_open_ended = bucket.window.end == Timestamp::NEVER;
         if let Some(window) = entry.budget.window.span_at(bucket.window.start)
             && is_open_ended
         {
-            self.buckets[bucket_index].window = window;
-            self.schedule_check(bucket_index, window.end);
+            self.accounts[bucket_index].window = window;
+            self.accounts.schedule_check(bucket_index, window.end);
         }
     }
 
@@ -72,7 +68,11 @@ impl QuotaState {
     pub(super) fn next_bucket(&mut self, name: &BucketName) -> Result<BucketIndex, Rejected> {
         let current = self.current_window(name)?;
         let length = current.end.since(current.start);
-        let next = self.budgets[&name.budget].budget.window.span_after(current).ok_or(Rejected::NoWindow)?;
+        let next = self.accounts.budgets[&name.budget]
+            .budget
+            .window
+            .span_after(current)
+            .ok_or(Rejected::NoWindow)?;
         let is_too_early = current.end.since(self.now) > length / PREFETCH_DIVISOR;
         if is_too_early {
             return Err(Rejected::NoWindow);
@@ -88,7 +88,7 @@ impl QuotaState {
     ) -> Result<BucketIndex, Rejected> {
         // Only the error is used. It makes sure that the budget exists.
         self.current_window(name)?;
-        let window = self.budgets[&name.budget].budget.window.span_at(start);
+        let window = self.accounts.budgets[&name.budget].budget.window.span_at(start);
         let window = window.ok_or(Rejected::NoWindow)?;
         let has_ended = window.end <= self.now;
         let is_too_far_ahead = window.start > self.now.plus(MAX_AHEAD_MS);
@@ -105,7 +105,7 @@ impl QuotaState {
             // Unlike `UnknownBudget`, this error is temporary, so the node will report its spend again.
             return Err(Rejected::NoWindow);
         }
-        let entry = self.budgets.get(&name.budget).filter(|entry| !entry.deleted);
+        let entry = self.accounts.budgets.get(&name.budget).filter(|entry| !entry.deleted);
         let entry = entry.ok_or(Rejected::UnknownBudget)?;
         // The simulator can plant a bug here that extends each window by 50 ms. In production, `late` is 0.
         let late = if fault::planted(PlantedFault::WindowOffByOne) { 50 } else { 0 };
@@ -113,20 +113,15 @@ impl QuotaState {
         entry.budget.window.span_at(at).ok_or(Rejected::NoWindow)
     }
 
-    /// The open bucket with this name whose window begins at `start`.
-    pub(super) fn find(&self, name: &BucketName, start: Timestamp) -> Option<BucketIndex> {
-        self.index.find(BucketLookup { budget: name.budget, key: &name.key, start }, &self.buckets)
-    }
-
     /// Finds or opens the named bucket in `window`.
     fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<BucketIndex, Rejected> {
-        if let Some(bucket) = self.find(name, window.start) {
+        if let Some(bucket) = self.accounts.find(name, window.start) {
             return Ok(bucket);
         }
         if name.key.0.len() > MAX_KEY_BYTES {
             return Err(Rejected::invalid("key", format!("at most {MAX_KEY_BYTES} bytes")));
         }
-        if self.buckets.len() >= MAX_BUCKETS {
+        if self.accounts.buckets.len() >= MAX_BUCKETS {
             return Err(Rejected::full("buckets", MAX_BUCKETS));
         }
         self.open_bucket(name, window).ok_or_else(|| Rejected::full("buckets", MAX_BUCKETS))
@@ -134,34 +129,8 @@ impl QuotaState {
 
     /// Opens a bucket. Returns `None` if the budget is unknown or the table is full.
     pub(super) fn open_bucket(&mut self, name: &BucketName, window: Span) -> Option<BucketIndex> {
-        let entry = self.budgets.get_mut(&name.budget)?;
-        let bucket = Bucket::new(name.budget, entry.rule(&name.key), name.key.clone(), window, self.now);
-        let bucket_index = self.buckets.insert(bucket)?;
-        entry.open_buckets += 1;
-        // The bucket may close at the end of its window or, in a budget per agent session, once it has been idle.
-        let idle_at = entry.budget.idle_ms().map_or(Timestamp::NEVER, |idle_ms| self.now.plus(idle_ms));
-        self.index.insert(bucket_index, &self.buckets);
-        self.schedule_check(bucket_index, window.end.min(idle_at));
-        // In a regional group, a new bucket starts with the group's advance.
-        self.take_advance(bucket_index);
-        Some(bucket_index)
-    }
-
-    /// Opens a new lease on a bucket. A session only requests a lease by bucket name if
-    /// it has no active lease on that bucket. It may still have an older lease there, which stays open until its
-    /// running requests have settled.
-    pub(super) fn open_lease(
-        &mut self,
-        bucket_index: BucketIndex,
-        session: SessionId,
-    ) -> Result<LeaseIndex, Rejected> {
-        // The new lease becomes the head of the bucket's linked list.
-        let lease = Lease::new(bucket_index, session, self.buckets[bucket_index].first_lease);
-        let lease_index = self.leases.insert(lease).ok_or_else(|| Rejected::full("leases", MAX_LEASES))?;
-        let bucket = &mut self.buckets[bucket_index];
-        bucket.first_lease = lease_index;
-        bucket.leases += 1;
-        self.session_leases.entry(session).or_default().insert(lease_index);
-        Ok(lease_index)
+        let bucket = self.accounts.add_bucket(name, window, self.now)?;
+        self.take_advance(bucket);
+        Some(bucket)
     }
 }

@@ -7,7 +7,7 @@ use super::outcome::{
 use super::*;
 use crate::budget::{BucketName, Enforcement, Key, OnExhausted};
 use crate::selector::BudgetSelector;
-use crate::unit::Unit;
+use crate::unit::{Amount, Unit};
 use crate::window::{Fixed, Period, Rolling, Window};
 use crate::wire::snapshot::{Reader, Writer};
 

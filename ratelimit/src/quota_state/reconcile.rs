@@ -69,14 +69,14 @@ impl QuotaState {
     /// Every call for an existing budget lowers it by 1, so the first budgets of a pass are the ones that go.
     pub fn reconcile_obsolete(&self, name: &str, surplus: &mut usize) -> Option<Command> {
         let (id, budget) = self.budget(name)?;
-        let has_room = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;
+        let has_room = *surplus == 0 && self.accounts.buckets.len() < EVICTION_THRESHOLD;
         *surplus = surplus.saturating_sub(1);
 
         if !budget.is_retired() {
             return Some(Command::SetBudget(Box::new(budget.retired())));
         }
         // Its spend matters while it has open buckets, or while a regional group has an advance on it.
-        let is_still_needed = self.budgets[&id].open_buckets > 0 || self.is_advanced(id);
+        let is_still_needed = self.accounts.budgets[&id].open_buckets > 0 || self.is_advanced(id);
         if has_room && is_still_needed {
             return None;
         }
@@ -122,7 +122,7 @@ impl QuotaState {
 
     /// The number of budgets that are not deleted.
     pub fn budget_count(&self) -> usize {
-        self.names.len()
+        self.accounts.names.len()
     }
 }
 

@@ -4,7 +4,7 @@ use super::quota_state_test::{Harness, budget, minute, report};
 use super::*;
 use crate::budget::{Enforcement, OnExhausted};
 use crate::selector::{BudgetSelector, Dimension, Matcher};
-use crate::unit::Unit;
+use crate::unit::{Amount, Unit};
 use crate::window::{Fixed, Period, Window};
 
 impl Harness {

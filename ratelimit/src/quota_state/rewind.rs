@@ -8,15 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::accounts::{BucketIndex, LeaseIndex, Recall};
 use super::command::Command;
-use super::lease::Recall;
 use super::outcome::{Outcome, Rejected};
-use super::slab::{BucketIndex, LeaseIndex};
 use super::timeline::SkippedBucket;
 use super::{ClosedWindow, QuotaState};
 use crate::budget::BucketName;
 use crate::time::Timestamp;
-use crate::unit::MAX_AMOUNT;
 use crate::window::{self, Fixed, Period, Window};
 
 /// The window boundaries for each period and time zone.
@@ -57,7 +55,7 @@ impl QuotaState {
 
         // Reopen the buckets that the jump ahead had closed early, and that are current again.
         for SkippedBucket { name, totals } in timeline.into_skipped_at(to) {
-            self.remove_from_history(&name, &totals);
+            self.accounts.remove_from_history(&name, &totals);
             self.charge_current_window(&name, &totals);
         }
         for (name, totals) in future_buckets {
@@ -90,26 +88,18 @@ impl QuotaState {
 
     /// Removes the buckets whose windows begin after `at`, and returns their totals.
     fn take_future_buckets(&mut self, at: Timestamp) -> Vec<(BucketName, ClosedWindow)> {
-        let future = self.buckets.iter().filter(|(_, bucket)| bucket.window.start > at);
+        let future = self.accounts.buckets.iter().filter(|(_, bucket)| bucket.window.start > at);
         let buckets: Vec<BucketIndex> = future.map(|(bucket_index, _)| bucket_index).collect();
         let mut taken = Vec::new();
         for bucket_index in buckets {
             let leases: Vec<LeaseIndex> =
-                self.bucket_leases(&self.buckets[bucket_index]).map(|(lease, _)| lease).collect();
+                self.accounts.bucket_leases(bucket_index).map(|(lease, _)| lease).collect();
             for lease in &leases {
                 self.count_as_spent(*lease);
             }
 
-            let forfeited = self.forfeited.remove(&bucket_index).unwrap_or(0);
-            self.overruns.remove(&bucket_index);
             self.top_ups.remove(&bucket_index);
-            let bucket = &mut self.buckets[bucket_index];
-            let spent = std::mem::take(&mut bucket.spent);
-            let adjusted = std::mem::take(&mut bucket.adjusted);
-            taken.push((
-                bucket.name(),
-                ClosedWindow { window: bucket.window, buckets: 1, spent, forfeited, adjusted },
-            ));
+            taken.push((self.accounts[bucket_index].name(), self.accounts.take_totals(bucket_index)));
 
             // The bucket now looks unused, so it closes without a trace once it has no leases.
             for lease in leases {
@@ -122,20 +112,20 @@ impl QuotaState {
 
     /// Moves cluster time back, together with the times that are measured against it.
     fn move_times_back(&mut self, by_ms: u64) {
-        for bucket in self.buckets.indexes() {
-            if let Some(supply) = &mut self.buckets[bucket].supply {
-                supply.progress.upto = supply.progress.upto.minus(by_ms);
+        for bucket in self.accounts.buckets.indexes() {
+            if let Some(progress) = self.accounts[bucket].progress_mut() {
+                progress.upto = progress.upto.minus(by_ms);
             }
         }
-        for lease in self.leases.indexes() {
-            if let Recall::Requested(at) | Recall::Acknowledged(at) = &mut self.leases[lease].recall {
+        for lease in self.accounts.leases.indexes() {
+            if let Recall::Requested(at) | Recall::Acknowledged(at) = &mut self.accounts[lease].recall {
                 *at = at.minus(by_ms);
             }
         }
         for session in self.sessions.values_mut() {
             session.last_seen_at = session.last_seen_at.minus(by_ms);
         }
-        for excess in self.excess.values_mut() {
+        for excess in self.accounts.excess.values_mut() {
             excess.rewind(by_ms);
         }
         self.shares.rewind(by_ms);
@@ -146,53 +136,27 @@ impl QuotaState {
     /// Gives each budget the window boundaries for the new time, and merges the history of windows that now lie in the
     /// future into its oldest total.
     fn replace_calendars(&mut self, calendars: &Calendars<'_>) {
-        for entry in self.budgets.values_mut() {
+        for entry in self.accounts.budgets.values_mut() {
             if let Window::Fixed(fixed) = &mut entry.budget.window
                 && let Some(calendar) = calendars.get(&(fixed.every, fixed.zone.as_str()))
             {
                 fixed.boundaries.clone_from(&calendar.boundaries);
             }
-            for future in entry.closed.split_off(&self.now.plus(1)).into_values() {
-                entry.earlier.add(&future);
-            }
-        }
-    }
-
-    /// Takes a bucket that is being reopened out of its window's total.
-    fn remove_from_history(&mut self, name: &BucketName, totals: &ClosedWindow) {
-        let Some(entry) = self.budgets.get_mut(&name.budget) else { return };
-        let Some(closed) = entry.closed.get_mut(&totals.window.start) else { return };
-        closed.buckets = closed.buckets.saturating_sub(1);
-        closed.spent = closed.spent.saturating_sub(totals.spent);
-        closed.forfeited = closed.forfeited.saturating_sub(totals.forfeited);
-        closed.adjusted = closed.adjusted.saturating_sub(totals.adjusted);
-        if closed.buckets == 0 {
-            entry.closed.remove(&totals.window.start);
+            entry.merge_windows_after(self.now);
         }
     }
 
     /// Adds `totals` to the named bucket in the current window. Does nothing if the budget has been deleted.
     fn charge_current_window(&mut self, name: &BucketName, totals: &ClosedWindow) {
-        let Ok(bucket_index) = self.current_bucket(name) else { return };
-        let max_adjusted = MAX_AMOUNT.cast_signed();
-        let bucket = &mut self.buckets[bucket_index];
-        let spent = totals.spent.min(MAX_AMOUNT.saturating_sub(bucket.spent));
-        bucket.spent += spent;
-        bucket.adjusted = bucket.adjusted.saturating_add(totals.adjusted).clamp(-max_adjusted, max_adjusted);
-        if totals.forfeited > 0 {
-            *self.forfeited.entry(bucket_index).or_default() += totals.forfeited.min(spent);
-        }
-        // The spend of two windows may exceed the limit. It was allowed at the time, so it is not a debt. `lowered`
-        // tells the invariant check to accept the overdraft.
-        if let Some(entry) = self.budgets.get_mut(&name.budget) {
-            entry.lowered = true;
+        if let Ok(bucket) = self.current_bucket(name) {
+            self.accounts.add_totals(bucket, totals);
         }
     }
 
     /// Schedules each bucket's next check for the new time.
     fn reschedule_checks(&mut self) {
-        for bucket in self.buckets.indexes() {
-            self.schedule_check(bucket, self.buckets[bucket].window.end);
+        for bucket in self.accounts.buckets.indexes() {
+            self.accounts.schedule_check(bucket, self.accounts[bucket].window.end);
             self.close_if_over(bucket);
         }
     }

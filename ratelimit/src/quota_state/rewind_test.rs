@@ -6,6 +6,7 @@ use super::quota_state_test::{Harness, ask, budget, name, report};
 use super::regions::RegionCommand;
 use super::*;
 use crate::quota_state::command::Target;
+use crate::unit::Amount;
 use crate::window::{self, Fixed, Period, Rolling, Window};
 
 const DAY_S: u64 = 86_400;

@@ -11,11 +11,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
-use super::command::{LeaseId, NodeId, SessionId};
+use super::accounts::LeaseIndex;
+use super::command::{NodeId, SessionId};
 use super::limits::{MAX_NODES, MAX_SESSIONS};
-use super::outcome::{BatchResponse, LeaseRecord, Outcome, Rejected, UnfinishedSession};
+use super::outcome::{BatchResponse, Outcome, Rejected, UnfinishedSession};
 use super::regions::GroupState;
-use super::slab::LeaseIndex;
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::window::Refill;
@@ -128,7 +128,7 @@ impl QuotaState {
                 self.close_session(oldest);
             }
         }
-        self.sessions.len() < MAX_SESSIONS && self.next_session < u32::MAX
+        self.sessions.len() < MAX_SESSIONS && self.last_session_id < u32::MAX
     }
 
     /// Adds a session that supersedes the node's earlier ones.
@@ -141,8 +141,8 @@ impl QuotaState {
     }
 
     pub(super) fn add_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
-        self.next_session += 1; // The field holds the last ID that was assigned, so IDs start at 1.
-        let session = SessionId(self.next_session);
+        self.last_session_id += 1; // The field holds the last ID that was assigned, so IDs start at 1.
+        let session = SessionId(self.last_session_id);
         let fresh = Session {
             node,
             incarnation,
@@ -163,29 +163,9 @@ impl QuotaState {
                 session: *id,
                 incarnation: session.incarnation,
                 last_sequence: session.last_sequence,
-                leases: self.leases_of(*id).map(|lease| self.lease_record(lease)).collect(),
+                leases: self.accounts.leases_of(*id).map(|lease| self.accounts.lease_record(lease)).collect(),
             })
             .collect()
-    }
-
-    pub(super) fn lease_record(&self, lease_index: LeaseIndex) -> LeaseRecord {
-        let lease = &self.leases[lease_index];
-        LeaseRecord {
-            lease: self.lease_id(lease_index),
-            granted: lease.granted,
-            settled: lease.settled,
-            overrun: lease.overrun,
-            returned: lease.returned,
-        }
-    }
-
-    pub(super) fn lease_id(&self, lease: LeaseIndex) -> LeaseId {
-        LeaseId { index: lease.into(), generation: self.leases.generation(lease) }
-    }
-
-    /// The leases of a session's leases.
-    pub(super) fn leases_of(&self, session: SessionId) -> impl Iterator<Item = LeaseIndex> {
-        self.session_leases.get(&session).into_iter().flatten().copied()
     }
 
     /// Whether a session has sent a batch recently, so that requests may wait for its leases.
@@ -204,11 +184,10 @@ impl QuotaState {
     }
 
     fn forfeit_all(&mut self, session: SessionId) {
-        let leases: Vec<LeaseIndex> = self.leases_of(session).collect();
+        let leases: Vec<LeaseIndex> = self.accounts.leases_of(session).collect();
         for lease in leases {
             self.forfeit(lease);
         }
-        self.session_leases.remove(&session);
         self.forfeits.forget_session(session);
     }
 
@@ -245,10 +224,10 @@ impl QuotaState {
     /// before it spends anything.
     fn forfeit_rolling(&mut self, session: SessionId) {
         let fills_quickly = |lease: &LeaseIndex| {
-            let refill = self.refill_of(self.leases[*lease].bucket);
+            let refill = self.accounts.refill_of(self.accounts[*lease].bucket);
             matches!(refill, Refill::Rolling { fill_ms, .. } if fill_ms <= MAX_FORFEITED_FILL_MS)
         };
-        let leases: Vec<LeaseIndex> = self.leases_of(session).filter(fills_quickly).collect();
+        let leases: Vec<LeaseIndex> = self.accounts.leases_of(session).filter(fills_quickly).collect();
         for lease in leases {
             self.forfeit(lease);
         }
@@ -273,10 +252,10 @@ impl QuotaState {
                 self.forfeit_rolling(id);
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {
-                let leases: Vec<LeaseIndex> = self.leases_of(id).collect();
+                let leases: Vec<LeaseIndex> = self.accounts.leases_of(id).collect();
                 for lease in leases {
-                    let outstanding = self.leases[lease].outstanding();
-                    self.give_back(lease, outstanding);
+                    let outstanding = self.accounts[lease].outstanding();
+                    self.accounts.give_back(lease, outstanding);
                 }
             }
         }

@@ -10,10 +10,9 @@
 use std::collections::BTreeSet;
 
 use super::QuotaState;
-use super::bucket::base_capacity;
+use super::accounts::{BucketIndex, LeaseIndex, base_capacity};
 use super::share_sizes::{Claim, divide_fairly, divide_margins_last};
 use super::shares::{Share, ShareDemand};
-use super::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 use crate::window::{Refill, SECOND_MS, are_shares_scarce};
@@ -37,7 +36,7 @@ impl QuotaState {
 
         let claim = |claimant: &Claimant| Claim {
             demand: claimant.demand,
-            held: claimant.lease.map_or(0, |lease| self.leases[lease].outstanding()),
+            held: claimant.lease.map_or(0, |lease| self.accounts[lease].outstanding()),
         };
         let claims: Vec<Claim> = claimants.iter().map(claim).collect();
         let available = pool.saturating_sub(need);
@@ -56,14 +55,14 @@ impl QuotaState {
             already_held += claim.held;
         }
         let is_contended =
-            already_held > pool || still_to_grant > self.grantable(bucket, self.leases[any_lease].session);
+            already_held > pool || still_to_grant > self.grantable(bucket, self.accounts[any_lease].session);
 
         let mut shares = Vec::with_capacity(claimants.len());
         for (claimant, fair_size) in claimants.iter().zip(sizes) {
             let Some(lease) = claimant.lease else { continue };
             // Only a group has both a share and waiting requests. What was set aside for them is added to its share.
             let for_waiting = self.need_of(lease).min(pool);
-            let may_keep = if is_contended { 0 } else { self.leases[lease].outstanding() };
+            let may_keep = if is_contended { 0 } else { self.accounts[lease].outstanding() };
             let size = (fair_size + extra + for_waiting).max(may_keep);
             shares.push((lease, Share { size, is_limited: fair_size < claimant.demand.wanted }));
         }
@@ -89,15 +88,16 @@ impl QuotaState {
             .holders_of(bucket_index)
             .map(|(demand, lease)| Claimant { demand, lease: Some(lease) })
             .collect();
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         if !all.is_empty()
-            && self.refill_of(bucket_index) == Refill::EverySecond
+            && self.accounts.refill_of(bucket_index) == Refill::EverySecond
             && let Some(previous) =
-                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(SECOND_MS)))
+                self.accounts.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(SECOND_MS)))
         {
-            let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, record)| record.session).collect();
+            let present: BTreeSet<_> =
+                self.accounts.bucket_leases(bucket_index).map(|(_, record)| record.session).collect();
             for (demand, lease) in self.holders_of(previous) {
-                if !present.contains(&self.leases[lease].session) {
+                if !present.contains(&self.accounts[lease].session) {
                     all.push(Claimant { demand, lease: None });
                 }
             }
@@ -110,8 +110,7 @@ impl QuotaState {
 
     /// The active holders of a bucket's shares, as (demand, lease).
     fn holders_of(&self, bucket: BucketIndex) -> impl Iterator<Item = (ShareDemand, LeaseIndex)> {
-        let active =
-            self.bucket_leases(&self.buckets[bucket]).filter(|(_, record)| self.is_active(record.session));
+        let active = self.accounts.bucket_leases(bucket).filter(|(_, record)| self.is_active(record.session));
         active.filter_map(|(lease, _)| Some((self.shares.demand_of(lease)?, lease)))
     }
 
@@ -129,20 +128,20 @@ impl QuotaState {
     /// The exception is a scarce rolling bucket that groups share. Their nodes keep switching between shares and
     /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
     fn grants_margins_last_in(&self, bucket: BucketIndex) -> bool {
-        let rule = self.rule_of(bucket);
+        let rule = self.accounts.rule_of(bucket);
         if !self.grants_margins_last || self.group_state().is_some() || rule.unit != Unit::Requests {
             return false;
         }
         let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);
-        let is_exception = is_scarce && self.is_rolling(bucket) && !self.groups().is_empty();
+        let is_exception = is_scarce && self.accounts.is_rolling(bucket) && !self.groups().is_empty();
         !is_exception
     }
 
     /// The amount that shares can have: what is free, can be recalled or, in a rolling bucket, will be refilled.
     /// Reserves are seen from the region that holds `any_lease`.
     fn pool(&self, bucket_index: BucketIndex, any_lease: LeaseIndex) -> Amount {
-        let bucket = &self.buckets[bucket_index];
-        let is_deleted = self.budgets[&bucket.budget].deleted;
+        let bucket = &self.accounts[bucket_index];
+        let is_deleted = self.accounts.budgets[&bucket.budget].deleted;
         if is_deleted || bucket.window.end <= self.now || self.has_lost_grant_permit() {
             return 0;
         }
@@ -151,7 +150,7 @@ impl QuotaState {
             None => self.global_pool(bucket_index, any_lease),
             // A partitioned group has only what it holds, and the spend that it can refill by itself.
             Some(group_state) if group_state.is_partitioned(self.now) => {
-                self.free(bucket_index)
+                self.accounts.free(bucket_index)
                     + self.held_by_active(bucket_index)
                     + i128::from(self.unrefilled(bucket_index))
             }
@@ -159,20 +158,20 @@ impl QuotaState {
         };
         // An operator's credit can lift a bucket above its capacity. Shares do not get that part, because a holder that
         // refilled it would exceed the rate.
-        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(bucket_index)))
+        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.accounts.rule_of(bucket_index)))
     }
 
     /// The pool of a bucket in the global quota state. It may be negative.
     fn global_pool(&self, bucket: BucketIndex, any_lease: LeaseIndex) -> i128 {
-        let free = self.free(bucket);
+        let free = self.accounts.free(bucket);
         let recallable = self.held_by_active(bucket);
-        let withheld = self.withheld(bucket, self.leases[any_lease].session);
+        let withheld = self.withheld(bucket, self.accounts[any_lease].session);
         let unresponsive_advances = withheld.silent;
-        if self.is_rolling(bucket) && free >= 0 {
+        if self.accounts.is_rolling(bucket) && free >= 0 {
             // In a rolling bucket that is not overdrawn, all spend will be refilled. The whole capacity counts, except
             // for what unresponsive holders have.
-            let unresponsive_leases = i128::from(self.buckets[bucket].outstanding) - recallable;
-            return i128::from(base_capacity(self.rule_of(bucket)))
+            let unresponsive_leases = i128::from(self.accounts[bucket].outstanding()) - recallable;
+            return i128::from(base_capacity(self.accounts.rule_of(bucket)))
                 - (unresponsive_leases + unresponsive_advances);
         }
         // Otherwise only the unspent amount counts, without the reserves of other regions.
@@ -192,8 +191,7 @@ impl QuotaState {
 
     /// The outstanding amount of a bucket's active holders. Only their leases can be recalled.
     fn held_by_active(&self, bucket: BucketIndex) -> i128 {
-        let active =
-            self.bucket_leases(&self.buckets[bucket]).filter(|(_, record)| self.is_active(record.session));
+        let active = self.accounts.bucket_leases(bucket).filter(|(_, record)| self.is_active(record.session));
         active.map(|(_, record)| i128::from(record.outstanding())).sum()
     }
 }

@@ -8,30 +8,25 @@
 //! holder has not spent or returned yet.
 
 use super::QuotaState;
-use super::bucket::RefilledElsewhere;
-use super::slab::{BucketIndex, LeaseIndex};
+use super::accounts::{BucketIndex, LeaseIndex, RefilledElsewhere};
 use crate::unit::Amount;
 
 impl QuotaState {
-    /// Adds to a lease what its holder has refilled by itself.
+    /// Adds to a lease what its holder has refilled by itself. That amount is new to the bucket too.
     pub(super) fn add_refilled(&mut self, lease: LeaseIndex, amount: Amount) {
-        let bucket = self.leases[lease].bucket;
-        if amount == 0 {
-            return;
+        let bucket = self.accounts[lease].bucket;
+        if amount > 0 && self.accounts[bucket].has_supply() {
+            self.accounts.add_supply(bucket, amount);
+            self.accounts.add_grant(lease, amount);
+            self.report_refilled(bucket, amount);
         }
-        // The refill is new to the bucket, so the bucket's total grows along with the lease.
-        // Only a rolling bucket has `supply`.
-        let Some(refills) = &mut self.buckets[bucket].supply else { return };
-        refills.total = refills.total.saturating_add(amount);
-        self.add_grant(lease, amount);
-        self.report_refilled(bucket, amount);
     }
 
     /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
     pub(super) fn refilled_elsewhere(&self, bucket: BucketIndex) -> RefilledElsewhere {
         // A part of the rate is ceded (left) to disconnected groups, which refill on their own. That does not apply to
         // an exempt bucket, of which no group takes an advance.
-        let ceded = self.budgets.get(&self.buckets[bucket].budget).map_or(0, |entry| entry.ceded);
+        let ceded = self.accounts.budgets.get(&self.accounts[bucket].budget).map_or(0, |entry| entry.ceded);
         let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(bucket) { 0 } else { ceded };
         RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(bucket) }
     }
@@ -39,17 +34,17 @@ impl QuotaState {
     /// The part of a rolling bucket's capacity that its holders refill: the shares and, if the bucket fills within
     /// seconds, all leases and advances of regional groups.
     fn delegated(&self, bucket_index: BucketIndex) -> Amount {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         let has_no_holders = self.shares.is_empty() && self.groups().is_empty();
-        let is_rolling = bucket.supply.is_some();
+        let is_rolling = bucket.has_supply();
         if !is_rolling || has_no_holders {
             return 0;
         }
 
         let has_format_4 = self.rules.is_some();
-        let groups_refill = has_format_4 && self.refill_of(bucket_index).is_fast_rolling();
+        let groups_refill = has_format_4 && self.accounts.refill_of(bucket_index).is_fast_rolling();
         let mut delegated: Amount = 0;
-        for (lease, record) in self.bucket_leases(bucket) {
+        for (lease, record) in self.accounts.bucket_leases(bucket_index) {
             if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(record.session)) {
                 delegated = delegated.saturating_add(record.outstanding());
             }

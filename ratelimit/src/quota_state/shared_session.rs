@@ -10,9 +10,9 @@
 //!
 //! The timeout is the bucket's scheduled check, which `tick` runs. `slot` is the index of a bucket.
 
+use super::QuotaState;
+use super::accounts::BucketIndex;
 use super::outcome::LeaseNotification;
-use super::slab::BucketIndex;
-use super::{ClosedWindow, QuotaState};
 
 /// How long the nodes have to answer a recall before the session is checked again.
 const RECHECK_MS: u64 = 1_000;
@@ -25,8 +25,8 @@ impl QuotaState {
 
     /// The idle timeout of a bucket, if it is a shared session that is renewed. A rolling bucket refills instead.
     pub(super) fn shared_session_idle_ms(&self, bucket_index: BucketIndex) -> Option<u64> {
-        let bucket = &self.buckets[bucket_index];
-        let is_rolling = bucket.supply.is_some();
+        let bucket = &self.accounts[bucket_index];
+        let is_rolling = bucket.has_supply();
         if !self.renews_shared_sessions || self.group_state().is_some() || is_rolling {
             return None;
         }
@@ -38,15 +38,15 @@ impl QuotaState {
     /// Starts the idle timeout of a shared session again, because it has spent something.
     pub(super) fn touch_shared_session(&mut self, bucket: BucketIndex) {
         if let Some(idle_ms) = self.shared_session_idle_ms(bucket) {
-            let check_at = self.now.plus(idle_ms).min(self.buckets[bucket].window.end);
-            self.schedule_check(bucket, check_at);
+            let check_at = self.now.plus(idle_ms).min(self.accounts[bucket].window.end);
+            self.accounts.schedule_check(bucket, check_at);
         }
     }
 
     /// Starts the idle timeout of a shared session that has refused a request, unless it is running.
     pub(super) fn watch_shared_session(&mut self, bucket: BucketIndex) {
         let Some(idle_ms) = self.shared_session_idle_ms(bucket) else { return };
-        let is_timeout_running = self.buckets[bucket].due <= self.now.plus(idle_ms);
+        let is_timeout_running = self.accounts[bucket].due() <= self.now.plus(idle_ms);
         if !is_timeout_running {
             self.touch_shared_session(bucket);
         }
@@ -59,31 +59,23 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         self.recall(bucket, None, notifications);
-        let check_at = self.now.plus(RECHECK_MS).min(self.buckets[bucket].window.end);
-        self.schedule_check(bucket, check_at);
+        let check_at = self.now.plus(RECHECK_MS).min(self.accounts[bucket].window.end);
+        self.accounts.schedule_check(bucket, check_at);
     }
 
     /// Moves a shared session's spend to its budget's history, as closing the bucket would. Its debt ends with it.
     pub(super) fn renew_shared_session(
         &mut self,
-        bucket_index: BucketIndex,
+        bucket: BucketIndex,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let bucket = &mut self.buckets[bucket_index];
-        if bucket.spent > 0
-            && let Some(entry) = self.budgets.get_mut(&bucket.budget)
-        {
-            entry.add_closed(&ClosedWindow {
-                window: bucket.window,
-                buckets: 1,
-                spent: std::mem::take(&mut bucket.spent),
-                forfeited: self.forfeited.remove(&bucket_index).unwrap_or_default(),
-                adjusted: std::mem::take(&mut bucket.adjusted),
-            });
-            self.overruns.remove(&bucket_index);
-            self.top_ups.remove(&bucket_index);
+        if self.accounts[bucket].spent() > 0 {
+            let totals = self.accounts.take_totals(bucket);
+            let budget = self.accounts[bucket].budget;
+            self.accounts.budgets.entry(budget).and_modify(|entry| entry.add_closed(&totals));
+            self.top_ups.remove(&bucket);
         }
-        self.touch_shared_session(bucket_index);
-        self.notify_denied(bucket_index, notifications);
+        self.touch_shared_session(bucket);
+        self.notify_denied(bucket, notifications);
     }
 }

@@ -19,11 +19,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
+use super::accounts::{BucketIndex, LeaseIndex};
 use super::outcome::{LeaseNotification, NotificationReason, Verdict};
-use super::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::window::{Refill, Window};
 
 /// Shares make room for a denied request for this long, which covers the retry of a distant node.
 const NEED_TTL_MS: u64 = 3_000;
@@ -136,18 +135,14 @@ impl QuotaState {
         self.shares.needs.remove(&lease);
 
         // A share is never denied, so forget a denial from when the lease was an ordinary one.
-        let record = &mut self.leases[lease];
-        if record.denied_need > 0 {
-            record.denied_need = 0;
-            self.buckets[record.bucket].denied -= 1;
-        }
+        self.accounts.clear_denial(lease);
     }
 
     /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
     pub(super) fn set_need(&mut self, lease: LeaseIndex, need: Amount) {
         let has_format_4 = self.rules.is_some(); // The regional settings exist from data format 4 on.
         let has_groups = has_format_4 && !self.groups().is_empty();
-        if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
+        if need > 0 && (has_groups || self.has_shares(self.accounts[lease].bucket)) {
             self.shares.needs.insert(lease, Need { amount: need, since: self.now });
         } else {
             self.shares.needs.remove(&lease);
@@ -161,9 +156,9 @@ impl QuotaState {
         lease: LeaseIndex,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Verdict {
-        let bucket = self.leases[lease].bucket;
-        let session = self.leases[lease].session;
-        if self.budgets[&self.buckets[bucket].budget].deleted {
+        let bucket = self.accounts[lease].bucket;
+        let session = self.accounts[lease].session;
+        if self.accounts.budgets[&self.accounts[bucket].budget].deleted {
             return Verdict::NotKept;
         }
         let is_regional = self.group_state().is_some();
@@ -197,10 +192,10 @@ impl QuotaState {
             return;
         }
         for (lease, share) in self.allocate(bucket) {
-            let session = self.leases[lease].session;
+            let session = self.accounts[lease].session;
             let holder = self.shares.holders[&lease];
             let can_grow = self.lacks(lease, share) && self.grantable(bucket, session) > 0;
-            let must_shrink = share.size < holder.announced.size.min(self.leases[lease].outstanding());
+            let must_shrink = share.size < holder.announced.size.min(self.accounts[lease].outstanding());
             if !can_grow && !must_shrink {
                 continue;
             }
@@ -208,7 +203,7 @@ impl QuotaState {
                 self.fill_share(lease, share);
             } else if !holder.is_notified {
                 self.shares.holders.insert(lease, Holder { is_notified: true, ..holder });
-                let id = self.lease_id(lease);
+                let id = self.accounts.lease_id(lease);
                 let reason = NotificationReason::Changed;
                 notifications.push(LeaseNotification { session, lease: id, reason });
             }
@@ -217,34 +212,26 @@ impl QuotaState {
 
     pub(super) fn has_shares(&self, bucket: BucketIndex) -> bool {
         !self.shares.holders.is_empty()
-            && self.bucket_leases(&self.buckets[bucket]).any(|(lease, _)| self.shares.is_share(lease))
-    }
-
-    pub(super) fn refill_of(&self, bucket: BucketIndex) -> Refill {
-        Refill::of(self.rule_of(bucket))
-    }
-
-    pub(super) fn is_rolling(&self, bucket: BucketIndex) -> bool {
-        matches!(self.budgets[&self.buckets[bucket].budget].budget.window, Window::Rolling(_))
+            && self.accounts.bucket_leases(bucket).any(|(lease, _)| self.shares.is_share(lease))
     }
 
     /// Whether a holder has less than it wants, and also less than `share` allows.
     fn lacks(&self, lease: LeaseIndex, share: Share) -> bool {
         let wanted = self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease));
-        self.leases[lease].outstanding() < share.size.min(wanted)
+        self.accounts[lease].outstanding() < share.size.min(wanted)
     }
 
     /// Grants a holder what is free of its share, and records that the share was announced.
     fn fill_share(&mut self, lease: LeaseIndex, share: Share) {
-        self.refill(self.leases[lease].bucket);
-        let granted = share.size.saturating_sub(self.leases[lease].outstanding()).min(self.lendable(lease));
+        self.refill(self.accounts[lease].bucket);
+        let granted = share.size.saturating_sub(self.accounts[lease].outstanding()).min(self.lendable(lease));
         let holder = self.shares.holders.entry(lease).or_default();
         let is_changed = holder.announced != share;
         holder.announced = share;
 
         // A node learns the result from the response to its batch, but a group needs a notice.
-        if !self.regions.is_group(self.leases[lease].session) {
-            self.add_grant(lease, granted);
+        if !self.regions.is_group(self.accounts[lease].session) {
+            self.accounts.add_grant(lease, granted);
         } else if is_changed || granted > 0 {
             self.send_share(lease, share, granted);
         }
@@ -260,7 +247,8 @@ impl QuotaState {
 
     /// What all requests for ordinary leases on a bucket are waiting for.
     pub(super) fn total_need(&self, bucket: BucketIndex) -> Amount {
-        self.bucket_leases(&self.buckets[bucket])
+        self.accounts
+            .bucket_leases(bucket)
             .map(|(lease, _)| self.need_of(lease))
             .fold(0, Amount::saturating_add)
     }

@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 
 use super::QuotaState;
+use super::accounts::LeaseIndex;
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, Outcome};
-use super::slab::LeaseIndex;
 use crate::budget::Budget;
 
 impl QuotaState {
@@ -34,7 +34,7 @@ impl QuotaState {
         for session in self.sessions_of(node) {
             let leases: Vec<LeaseIndex> = self.slot_leases(session).collect();
             for lease in leases {
-                let bucket = self.leases[lease].bucket;
+                let bucket = self.accounts[lease].bucket;
                 self.end_lease(lease);
                 self.notify_denied(bucket, notifications);
             }
@@ -44,9 +44,9 @@ impl QuotaState {
 
     /// The leases with which a node's session holds slots. A regional group returns those of its nodes itself.
     fn slot_leases(&self, session: SessionId) -> impl Iterator<Item = LeaseIndex> {
-        self.leases_of(session).filter(move |lease| {
-            let lease = &self.leases[*lease];
-            let budget = self.budget_by_id(self.buckets[lease.bucket].budget);
+        self.accounts.leases_of(session).filter(move |lease| {
+            let lease = &self.accounts[*lease];
+            let budget = self.budget_by_id(self.accounts[lease.bucket].budget);
             !self.regions.is_group(session)
                 && lease.outstanding() > 0
                 && budget.is_some_and(Budget::has_slots)

@@ -7,31 +7,25 @@ use std::io::{Read, Write};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::check::Violation;
+use super::accounts::{Accounts, Violation};
 use super::command::NodeId;
-use super::{BucketIndex, QuotaState, Timestamp};
+use super::{QuotaState, Timestamp};
 use crate::budget::BudgetId;
 use crate::overrides::Overrides;
-use crate::unit::Amount;
 use crate::wire::bytes;
 use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
 
 /// The quota state's section numbers always stay below this. Higher ones are for other data in the same snapshot.
 pub const SECTIONS: u8 = 100;
 
-// The section numbers, in write order. They are part of the format and must never change. The rows have 20 to 23.
+// The section numbers, in write order. They are part of the format and must never change.
+// The tables of the accounts have 5 to 10, and the rows 20 to 23.
 
-// Each of these sections is a list of items. Those named `EMPTY_` list the vacant entries of a table.
+// Each of these sections is a list of items.
 const HEAD: u8 = 1;
 const BUDGETS: u8 = 2;
 const SESSIONS: u8 = 3;
 const INCARNATIONS: u8 = 4;
-const BUCKETS: u8 = 5;
-const EMPTY_BUCKETS: u8 = 6;
-const LEASES: u8 = 7;
-const EMPTY_LEASES: u8 = 8;
-const FORFEITED: u8 = 9;
-const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
 /// Since data format 10.
 const TOP_UPS: u8 = 27;
@@ -62,8 +56,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 #[derive(Serialize, Deserialize)]
 struct Head {
     now: Timestamp,
-    next_budget: u32,
-    next_session: u32,
+    last_budget_id: u32,
+    last_session_id: u32,
 }
 
 /// The reason that a snapshot cannot be restored.
@@ -109,11 +103,11 @@ impl QuotaStateRestorer {
         quota_state.shares = read_value(&values, SHARES)?;
         quota_state.jobs = read_value(&values, JOBS)?;
         quota_state.exemptions = read_value(&values, EXEMPTIONS)?;
-        quota_state.excess = read_value(&values, EXCESS)?;
+        quota_state.accounts.excess = read_value(&values, EXCESS)?;
         quota_state.forfeits = read_value(&values, FORFEITS)?;
         quota_state.timeline = read_value(&values, TIMELINE)?;
         for (id, overrides) in read_value::<BTreeMap<BudgetId, Overrides>>(&values, OVERRIDES)? {
-            let Some(entry) = quota_state.budgets.get_mut(&id) else {
+            let Some(entry) = quota_state.accounts.budgets.get_mut(&id) else {
                 return Err(Violation(format!("overrides of missing {id:?}")));
             };
             entry.set_overrides(&overrides);
@@ -121,9 +115,7 @@ impl QuotaStateRestorer {
 
         // Rebuild what snapshots do not store. `ceded` is the part of a rolling limit that disconnected groups refill.
         quota_state.derive_ceded();
-        let named = quota_state.budgets.iter().filter(|(_, entry)| !entry.deleted);
-        quota_state.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
-        quota_state.build_indexes()?;
+        quota_state.accounts.build_indexes()?;
 
         quota_state.check()?;
         Ok(quota_state)
@@ -137,15 +129,8 @@ impl QuotaState {
         let Self {
             now,
             timeline,
-            budgets,
-            names: _,
-            next_budget,
-            buckets,
-            leases,
-            forfeited,
+            accounts,
             forfeits,
-            overruns,
-            excess,
             top_ups,
             resizing: _,
             late_refunds: _,
@@ -155,7 +140,7 @@ impl QuotaState {
             keeps_top_ups: _,
             max_budgets: _,
             sessions,
-            next_session,
+            last_session_id,
             incarnations,
             rows,
             adjustments,
@@ -167,20 +152,16 @@ impl QuotaState {
             jobs,
             exemptions,
             node_regions: _,
-            session_leases: _,
-            due: _,
-            index: _,
         } = self;
-        out.item(HEAD, &Head { now: *now, next_budget: *next_budget, next_session: *next_session })?;
+        let Accounts { budgets, last_budget_id, excess, .. } = accounts;
+        out.item(
+            HEAD,
+            &Head { now: *now, last_budget_id: *last_budget_id, last_session_id: *last_session_id },
+        )?;
         write_section(out, BUDGETS, budgets.iter())?;
         write_section(out, SESSIONS, sessions.iter())?;
         write_section(out, INCARNATIONS, incarnations.iter())?;
-        write_section(out, BUCKETS, buckets.entries.iter())?;
-        write_section(out, EMPTY_BUCKETS, buckets.vacant.iter())?;
-        write_section(out, LEASES, leases.entries.iter())?;
-        write_section(out, EMPTY_LEASES, leases.vacant.iter())?;
-        write_section(out, FORFEITED, forfeited.iter())?;
-        write_section(out, OVERRUNS, overruns.iter())?;
+        accounts.write_tables(out)?;
         write_section(out, ADJUSTMENTS, adjustments.iter())?;
         write_section(out, TOP_UPS, top_ups.iter())?;
         write_value(out, REGIONS, regions)?;
@@ -211,51 +192,25 @@ impl QuotaState {
     fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         match chunk.section {
             HEAD => {
-                for Head { now, next_budget, next_session } in chunk.items()? {
+                for Head { now, last_budget_id, last_session_id } in chunk.items()? {
                     self.now = now;
-                    self.next_budget = next_budget;
-                    self.next_session = next_session;
+                    self.accounts.last_budget_id = last_budget_id;
+                    self.last_session_id = last_session_id;
                 }
             }
-            BUDGETS => self.budgets.extend(chunk.items()?),
+            BUDGETS => self.accounts.budgets.extend(chunk.items()?),
             SESSIONS => self.sessions.extend(chunk.items()?),
             INCARNATIONS => self.incarnations.extend(chunk.items::<(NodeId, u64)>()?),
-            BUCKETS => self.buckets.entries.extend(chunk.items()?),
-            EMPTY_BUCKETS => self.buckets.vacant.extend(chunk.items::<u32>()?),
-            LEASES => self.leases.entries.extend(chunk.items()?),
-            EMPTY_LEASES => self.leases.vacant.extend(chunk.items::<u32>()?),
-            FORFEITED => self.forfeited.extend(chunk.items::<(BucketIndex, Amount)>()?),
-            OVERRUNS => self.overruns.extend(chunk.items::<(BucketIndex, Amount)>()?),
+            section if Accounts::TABLES.contains(&section) => self.accounts.restore_table(chunk)?,
             ADJUSTMENTS => self.adjustments.extend(chunk.items()?),
             TOP_UPS => self.top_ups.extend(chunk.items()?),
             _ => self.rows.restore(chunk)?,
         }
         Ok(())
     }
-
-    /// Fills the derived indexes, which snapshots do not store and which are still empty.
-    fn build_indexes(&mut self) -> Result<(), Violation> {
-        self.buckets.check_vacant().map_err(|error| Violation(format!("buckets: {error}")))?;
-        self.leases.check_vacant().map_err(|error| Violation(format!("leases: {error}")))?;
-        for (bucket_index, bucket) in self.buckets.iter() {
-            self.index.insert(bucket_index, &self.buckets);
-            if bucket.due < Timestamp::NEVER {
-                self.due.entry(bucket.due).or_default().insert(bucket_index);
-            }
-        }
-        for (lease_index, lease) in self.leases.iter() {
-            self.session_leases.entry(lease.session).or_default().insert(lease_index);
-        }
-        match self.leases.iter().find(|(_, lease)| self.buckets.get(lease.bucket).is_none()) {
-            Some((lease_index, lease)) => {
-                Err(Violation(format!("lease {lease_index} has no bucket: {lease:?}")))
-            }
-            None => Ok(()),
-        }
-    }
 }
 
-fn write_section<W: Write, T: Serialize>(
+pub(super) fn write_section<W: Write, T: Serialize>(
     out: &mut Writer<W>,
     section: u8,
     mut items: impl Iterator<Item = T>,

@@ -8,11 +8,10 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use super::QuotaState;
-use super::limits::MAX_CLOSED_PER_TICK;
+use super::accounts::{BucketIndex, LeaseIndex};
 use super::outcome::{LeaseNotification, Outcome};
 use super::rows::Retention;
-use super::slab::{BucketIndex, LeaseIndex};
-use crate::time::{DAY_MS, Timestamp};
+use crate::time::DAY_MS;
 
 /// A fenced session's leases are forfeited this long after their window ends. The node may still return with exact
 /// usage, but the window must close eventually.
@@ -27,53 +26,11 @@ impl QuotaState {
         self.jobs.expire(self.now);
         // The buckets that open jobs have reserved from. `has_job` computes the set when it first needs it.
         let with_jobs = OnceCell::new();
-        for bucket in self.take_due() {
+        for bucket in self.accounts.take_due(self.now) {
             self.close_or_wait(bucket, &with_jobs, notifications);
         }
         self.rows.roll_up(self.now.day(), Retention::default());
         Outcome::Done
-    }
-
-    /// Schedules the bucket's next check for `at`.
-    pub(super) fn schedule_check(&mut self, bucket: BucketIndex, at: Timestamp) {
-        self.cancel_check(bucket);
-        self.buckets[bucket].due = at;
-        if at < Timestamp::NEVER {
-            self.due.entry(at).or_default().insert(bucket);
-        }
-    }
-
-    /// Cancels a bucket's check. Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A
-    /// bucket is listed at most once.
-    pub(super) fn cancel_check(&mut self, bucket: BucketIndex) {
-        let at = std::mem::replace(&mut self.buckets[bucket].due, Timestamp::NEVER);
-        if let Some(buckets) = self.due.get_mut(&at) {
-            buckets.remove(&bucket);
-            if buckets.is_empty() {
-                self.due.remove(&at);
-            }
-        }
-    }
-
-    /// Returns the indexes of the buckets that are due for a check, and takes them off the schedule. `close_or_wait`
-    /// schedules another check where one is needed.
-    fn take_due(&mut self) -> Vec<BucketIndex> {
-        let mut due = Vec::new();
-        while due.len() < MAX_CLOSED_PER_TICK
-            && let Some(mut first) = self.due.first_entry()
-            && *first.key() <= self.now
-        {
-            match first.get_mut().pop_first() {
-                Some(bucket) => due.push(bucket),
-                None => drop(first.remove()),
-            }
-        }
-        for bucket in &due {
-            // Clear the stored time too, so that a member restored from a snapshot checks the same buckets as the
-            // others.
-            self.buckets[*bucket].due = Timestamp::NEVER;
-        }
-        due
     }
 
     /// Whether a due bucket without leases belongs to an agent session whose idle timeout has passed. It stays open
@@ -83,11 +40,11 @@ impl QuotaState {
         bucket_index: BucketIndex,
         with_jobs: &OnceCell<BTreeSet<BucketIndex>>,
     ) -> bool {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         let has_idle_timeout = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
         // Rolling buckets, ended windows and the buckets of a regional group are left to `close_if_over`.
         has_idle_timeout
-            && bucket.supply.is_none()
+            && !bucket.has_supply()
             && self.now < bucket.window.end
             && self.group_state().is_none()
             && !self.has_job(bucket_index, with_jobs)
@@ -97,7 +54,7 @@ impl QuotaState {
     fn has_job(&self, bucket: BucketIndex, with_jobs: &OnceCell<BTreeSet<BucketIndex>>) -> bool {
         let reserved = || {
             let parts = self.jobs.open.values().flat_map(|job| &job.parts);
-            parts.filter_map(|part| self.find(&part.bucket, part.start)).collect()
+            parts.filter_map(|part| self.accounts.find(&part.bucket, part.start)).collect()
         };
         with_jobs.get_or_init(reserved).contains(&bucket)
     }
@@ -109,8 +66,8 @@ impl QuotaState {
         with_jobs: &OnceCell<BTreeSet<BucketIndex>>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let Some(bucket) = self.buckets.get(bucket_index) else { return };
-        let has_leases = bucket.first_lease != LeaseIndex::NONE;
+        let Some(bucket) = self.accounts.buckets.get(bucket_index) else { return };
+        let has_leases = bucket.leases > 0;
         let window_end = bucket.window.end;
 
         if !has_leases {
@@ -122,7 +79,7 @@ impl QuotaState {
         } else {
             // The check was for a rolling bucket to be full, or for an idle timeout. A node has taken a lease since it
             // was scheduled, so the bucket stays open.
-            self.schedule_check(bucket_index, window_end);
+            self.accounts.schedule_check(bucket_index, window_end);
             self.notify_denied(bucket_index, notifications);
         }
     }
@@ -130,7 +87,7 @@ impl QuotaState {
     fn check_unleased_bucket(&mut self, bucket: BucketIndex, with_jobs: &OnceCell<BTreeSet<BucketIndex>>) {
         if self.is_idle_agent_session(bucket, with_jobs) {
             // The session's debt ends with it.
-            self.overruns.remove(&bucket);
+            self.accounts.forgive_debt(bucket);
             self.close(bucket);
         } else {
             self.close_if_over(bucket);
@@ -147,7 +104,7 @@ impl QuotaState {
     ) {
         if self.has_job(bucket, with_jobs) {
             self.touch_shared_session(bucket);
-        } else if self.buckets[bucket].outstanding > 0 {
+        } else if self.accounts[bucket].outstanding() > 0 {
             self.recall_shared_session(bucket, notifications);
         } else {
             self.renew_shared_session(bucket, notifications);
@@ -158,11 +115,12 @@ impl QuotaState {
     /// only up to `FORFEIT_AFTER_MS`.
     fn await_last_settlements(&mut self, bucket_index: BucketIndex) {
         let now = self.now;
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         let is_overdue = now.since(bucket.window.end) >= FORFEIT_AFTER_MS;
         if is_overdue {
             let abandoned: Vec<LeaseIndex> = self
-                .bucket_leases(bucket)
+                .accounts
+                .bucket_leases(bucket_index)
                 .filter(|(_, lease)| !self.is_active(lease.session))
                 .map(|(lease, _)| lease)
                 .collect();
@@ -172,11 +130,11 @@ impl QuotaState {
         }
 
         // Forfeiting the last lease may have closed the bucket, and a new one may have taken its index.
-        let Some(bucket) = self.buckets.get(bucket_index) else { return };
+        let Some(bucket) = self.accounts.buckets.get(bucket_index) else { return };
         let window_end = bucket.window.end;
         if window_end <= now {
             let next_check = if is_overdue { now.plus(DAY_MS) } else { window_end.plus(FORFEIT_AFTER_MS) };
-            self.schedule_check(bucket_index, next_check);
+            self.accounts.schedule_check(bucket_index, next_check);
         }
     }
 }

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
+use super::accounts::BucketIndex;
 use super::command::{Adjustment, BucketAdjustment};
 use super::limits::MAX_TOP_UP_OPERATORS;
 use super::outcome::Rejected;
-use super::slab::BucketIndex;
 use crate::budget::{BudgetId, Key};
 use crate::overrides::BucketLimit;
 use crate::time::Timestamp;
@@ -109,7 +109,7 @@ impl QuotaState {
             if self.keeps_top_ups { Cow::Borrowed(&self.top_ups) } else { Cow::Owned(self.infer_top_ups()) };
         let mut found = BTreeMap::new();
         for (bucket_index, top_ups) in all.iter() {
-            let bucket = &self.buckets[*bucket_index];
+            let bucket = &self.accounts[*bucket_index];
             if bucket.budget == budget && bucket.window.start == start {
                 found.insert(&bucket.key, top_ups.clone());
             }
@@ -152,7 +152,7 @@ impl QuotaState {
         }
         for change in &entry.buckets {
             let current = self.current_window(&change.bucket)?.start;
-            let bucket = self.find(&change.bucket, change.window.unwrap_or(current));
+            let bucket = self.accounts.find(&change.bucket, change.window.unwrap_or(current));
             let total = bucket.and_then(|bucket| self.top_ups.get(&bucket)).map_or(0, TopUps::total);
             if change.amount < -total {
                 return Err(Rejected::invalid("amount", "at most what is left of the top-ups"));
@@ -166,17 +166,20 @@ impl QuotaState {
         let mut all = BTreeMap::<BucketIndex, TopUps>::new();
         for entry in self.adjustments.iter().map(|applied| &applied.entry) {
             for change in entry.buckets.iter().filter(|change| entry.changes_top_ups(change)) {
-                if let Some(bucket_index) = change.window.and_then(|start| self.find(&change.bucket, start)) {
+                if let Some(bucket_index) =
+                    change.window.and_then(|start| self.accounts.find(&change.bucket, start))
+                {
                     all.entry(bucket_index).or_default().add(&entry.by, change.amount);
                 }
             }
         }
 
         // A reset fills a bucket only to its capacity. More than that is a top-up, even if the log has dropped it.
-        for (bucket_index, bucket) in self.buckets.iter().filter(|(_, bucket)| bucket.adjusted > 0) {
-            let rule = self.rule_of(bucket_index);
+        for (bucket_index, bucket) in self.accounts.buckets.iter().filter(|(_, bucket)| bucket.adjusted() > 0)
+        {
+            let rule = self.accounts.rule_of(bucket_index);
             let surplus = bucket.unspent(rule) - i128::from(BucketLimit::of(rule).capacity);
-            let surplus = i64::try_from(surplus).unwrap_or(0).min(bucket.adjusted);
+            let surplus = i64::try_from(surplus).unwrap_or(0).min(bucket.adjusted());
             let top_ups = all.entry(bucket_index).or_default();
             top_ups.total = top_ups.total.max(surplus);
         }

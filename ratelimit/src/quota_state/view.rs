@@ -7,16 +7,14 @@
 
 use std::ops::{Bound, Range};
 
-use super::bucket::Bucket;
+use super::accounts::{Bucket, BucketIndex, BudgetEntry, LeaseIndex, Recall};
 use super::command::{NodeId, SessionId};
-use super::lease::Recall;
 use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
 use super::rows::Rows;
 use super::session::SessionStatus;
-use super::slab::{BucketIndex, LeaseIndex};
 use super::{AppliedAdjustment, ClosedWindow, QuotaState};
 use crate::budget::{BucketName, Budget, BudgetId};
-use crate::overrides::BucketLimit;
+use crate::overrides::{BucketLimit, Overrides};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
@@ -68,18 +66,23 @@ impl QuotaState {
 
     /// All budgets that are not deleted.
     pub fn budgets(&self) -> impl Iterator<Item = (BudgetId, &Budget)> {
-        self.budgets.iter().filter(|(_, entry)| !entry.deleted).map(|(id, entry)| (*id, &entry.budget))
+        self.accounts
+            .budgets
+            .iter()
+            .filter(|(_, entry)| !entry.deleted)
+            .map(|(id, entry)| (*id, &entry.budget))
     }
 
     /// Looks up a budget by name.
     pub fn budget(&self, name: &str) -> Option<(BudgetId, &Budget)> {
-        let id = *self.names.get(name)?;
-        Some((id, &self.budgets.get(&id)?.budget))
+        let id = *self.accounts.names.get(name)?;
+        Some((id, &self.accounts.budgets.get(&id)?.budget))
     }
 
     /// Looks up a budget that is listed and not deleted.
     pub fn active_budget(&self, id: BudgetId) -> Option<&Budget> {
-        self.budgets
+        self.accounts
+            .budgets
             .get(&id)
             .filter(|entry| !entry.deleted && entry.budget.is_listed())
             .map(|entry| &entry.budget)
@@ -87,7 +90,7 @@ impl QuotaState {
 
     /// The budgets after `id` that are listed and not deleted, for reading them in chunks.
     pub fn active_budgets_after(&self, id: BudgetId) -> impl DoubleEndedIterator<Item = (BudgetId, &Budget)> {
-        let later = self.budgets.range((Bound::Excluded(id), Bound::Unbounded));
+        let later = self.accounts.budgets.range((Bound::Excluded(id), Bound::Unbounded));
         later
             .filter(|(_, entry)| !entry.deleted && entry.budget.is_listed())
             .map(|(id, entry)| (*id, &entry.budget))
@@ -95,7 +98,7 @@ impl QuotaState {
 
     /// Looks up a budget by ID, including deleted budgets that are still kept.
     pub fn budget_by_id(&self, id: BudgetId) -> Option<&Budget> {
-        self.budgets.get(&id).map(|entry| &entry.budget)
+        self.accounts.budgets.get(&id).map(|entry| &entry.budget)
     }
 
     /// Calendar budgets whose list of precomputed windows ends by the time `by`, and so must be extended.
@@ -105,44 +108,45 @@ impl QuotaState {
 
     /// The open bucket with this name whose window begins at `start`.
     pub fn bucket(&self, name: &BucketName, start: Timestamp) -> Option<BucketView> {
-        self.find(name, start).map(|bucket| self.view(bucket))
+        self.accounts.find(name, start).map(|bucket| self.view(bucket))
     }
 
     /// All open buckets.
     pub fn buckets(&self) -> impl Iterator<Item = BucketView> {
-        self.buckets.iter().map(|(bucket, _)| self.view(bucket))
+        self.accounts.buckets.iter().map(|(bucket, _)| self.view(bucket))
     }
 
     /// Like [`QuotaState::bucket`], but with a rolling window refilled up to the later time `at`.
     pub fn bucket_at(&self, name: &BucketName, start: Timestamp, at: Timestamp) -> Option<BucketView> {
-        self.find(name, start).map(|bucket| self.view_at(bucket, at))
+        self.accounts.find(name, start).map(|bucket| self.view_at(bucket, at))
     }
 
     /// One page of the open buckets: those whose index is in `page`, with rolling buckets refilled up to `at`. Also
     /// returns the first index of the next page, or `None` if this is the last.
     pub fn buckets_at(&self, at: Timestamp, page: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
-        let next = if self.buckets.has_entry(page.end.into()) { Some(page.end) } else { None };
-        let entries = page.map(BucketIndex::from).take_while(|bucket| self.buckets.has_entry(*bucket));
-        let open = entries.filter(|bucket| self.buckets.get(*bucket).is_some());
+        let next = if self.accounts.buckets.has_entry(page.end.into()) { Some(page.end) } else { None };
+        let entries =
+            page.map(BucketIndex::from).take_while(|bucket| self.accounts.buckets.has_entry(*bucket));
+        let open = entries.filter(|bucket| self.accounts.buckets.get(*bucket).is_some());
         (open.map(|bucket| self.view_at(bucket, at)).collect(), next)
     }
 
     /// The outstanding amount of each of a session's leases.
     pub fn outstanding(&self, session: SessionId) -> impl Iterator<Item = (BudgetId, Amount)> {
-        let leases = self.leases_of(session).map(|lease_index| &self.leases[lease_index]);
-        leases.map(|lease| (self.buckets[lease.bucket].budget, lease.outstanding()))
+        let leases = self.accounts.leases_of(session).map(|lease_index| &self.accounts[lease_index]);
+        leases.map(|lease| (self.accounts[lease.bucket].budget, lease.outstanding()))
     }
 
     /// The recalls that a session has not replied to. A session that reconnects may have missed them.
     pub fn recalled(&self, session: SessionId) -> Vec<LeaseNotification> {
         let is_due = |lease_index: &LeaseIndex| {
-            let lease = &self.leases[*lease_index];
+            let lease = &self.accounts[*lease_index];
             matches!(lease.recall, Recall::Requested(_)) && lease.outstanding() > 0
         };
-        let due = self.leases_of(session).filter(is_due);
+        let due = self.accounts.leases_of(session).filter(is_due);
         due.map(|lease_index| LeaseNotification {
             session,
-            lease: self.lease_id(lease_index),
+            lease: self.accounts.lease_id(lease_index),
             reason: NotificationReason::Recalled,
         })
         .collect()
@@ -150,23 +154,16 @@ impl QuotaState {
 
     /// The view of a bucket at the later time `at`.
     fn view_at(&self, bucket_index: BucketIndex, at: Timestamp) -> BucketView {
-        // `refill` refills a rolling bucket. It works on a copy, because a view must not change the state.
-        let mut bucket = self.buckets[bucket_index].clone();
-        bucket.refill(
-            self.rule_of(bucket_index),
-            self.refilled_elsewhere(bucket_index),
-            self.counted(bucket_index),
-            at,
-        );
+        let bucket = self.accounts.refilled(bucket_index, self.refilled_elsewhere(bucket_index), at);
         self.build_view(bucket_index, &bucket, at)
     }
 
     fn view(&self, bucket: BucketIndex) -> BucketView {
-        self.build_view(bucket, &self.buckets[bucket], self.now)
+        self.build_view(bucket, &self.accounts[bucket], self.now)
     }
 
     fn build_view(&self, bucket_index: BucketIndex, bucket: &Bucket, now: Timestamp) -> BucketView {
-        let rule = self.rule_of(bucket_index); // The budget, with this bucket's own limit if it has one.
+        let rule = self.accounts.rule_of(bucket_index); // The budget, with this bucket's own limit if it has one.
         // This moves from `outstanding` to `free`: what regional groups hold but have not leased to a node, minus the
         // advances of unresponsive groups, which may have been spent. It can be negative.
         let in_groups = self.left_in_groups(bucket_index);
@@ -175,11 +172,11 @@ impl QuotaState {
             window: bucket.window,
             limit: BucketLimit::of(rule),
             allowed: bucket.allowed(rule),
-            spent: bucket.spent,
-            forfeited: self.forfeited_in(bucket_index),
-            outstanding: Amount::try_from(i128::from(bucket.outstanding) - in_groups).unwrap_or(0),
+            spent: bucket.spent(),
+            forfeited: self.accounts.forfeited_in(bucket_index),
+            outstanding: Amount::try_from(i128::from(bucket.outstanding()) - in_groups).unwrap_or(0),
             free: bucket.free(rule) + in_groups,
-            adjusted: bucket.adjusted,
+            adjusted: bucket.adjusted(),
             missing: bucket.missing(rule),
             full_at: bucket.full_at(rule, now),
         }
@@ -187,21 +184,36 @@ impl QuotaState {
 
     /// The leases of a bucket.
     pub fn leases(&self, name: &BucketName, start: Timestamp) -> Vec<LeaseView> {
-        let Some(bucket) = self.find(name, start) else { return Vec::new() };
-        self.bucket_leases(&self.buckets[bucket]).map(|(lease, _)| self.lease_view(lease)).collect()
+        let Some(bucket) = self.accounts.find(name, start) else { return Vec::new() };
+        self.accounts.bucket_leases(bucket).map(|(lease, _)| self.lease_view(lease)).collect()
     }
 
     fn lease_view(&self, lease: LeaseIndex) -> LeaseView {
-        let session = self.leases[lease].session;
-        LeaseView { session, record: self.lease_record(lease), fenced: !self.is_active(session) }
+        let session = self.accounts[lease].session;
+        LeaseView { session, record: self.accounts.lease_record(lease), fenced: !self.is_active(session) }
     }
 
     /// A budget's history, as (the sum of its oldest closed windows, each of its recent closed windows).
     pub fn closed(&self, budget: BudgetId) -> (ClosedWindow, Vec<ClosedWindow>) {
-        match self.budgets.get(&budget) {
-            Some(entry) => (entry.earlier, entry.closed.values().copied().collect()),
-            None => (ClosedWindow::EMPTY, Vec::new()),
-        }
+        self.accounts.history(budget)
+    }
+
+    /// Total spend of a budget over all buckets and windows, including forfeits.
+    pub fn total_spent(&self, budget: BudgetId) -> Amount {
+        let open = self.accounts.buckets.iter().filter(|(_, bucket)| bucket.budget == budget);
+        let (earlier, recent) = self.closed(budget);
+        let closed = recent.into_iter().chain([earlier]).map(|window| window.spent);
+        open.map(|(_, bucket)| bucket.spent()).chain(closed).fold(0, Amount::saturating_add)
+    }
+
+    /// The limit of a bucket, which need not be open. `None` if the budget is unknown.
+    pub fn bucket_limit(&self, name: &BucketName) -> Option<BucketLimit> {
+        self.accounts.budgets.get(&name.budget).map(|entry| BucketLimit::of(entry.rule(&name.key)))
+    }
+
+    /// A budget's overrides.
+    pub fn overrides(&self, budget: BudgetId) -> Overrides {
+        self.accounts.budgets.get(&budget).map(BudgetEntry::overrides).unwrap_or_default()
     }
 
     /// The usage table.

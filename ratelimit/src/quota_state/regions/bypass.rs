@@ -13,8 +13,7 @@
 use super::Urgency;
 use crate::budget::{BucketName, Enforcement};
 use crate::quota_state::QuotaState;
-use crate::quota_state::bucket::base_capacity;
-use crate::quota_state::slab::{BucketIndex, LeaseIndex};
+use crate::quota_state::accounts::{BucketIndex, LeaseIndex, base_capacity};
 use crate::unit::Unit;
 use crate::window::{Refill, SECOND_MS, is_divisible};
 
@@ -26,7 +25,7 @@ impl QuotaState {
     /// Whether nodes should lease a bucket from this global quota state even if their region has a group.
     /// `has_exact_leases` is true from data format 9 on.
     pub fn bypasses_groups(&self, name: &BucketName, has_exact_leases: bool) -> bool {
-        let Some(entry) = self.budgets.get(&name.budget) else { return false };
+        let Some(entry) = self.accounts.budgets.get(&name.budget) else { return false };
         let budget = entry.rule(&name.key);
         let has_format_4 = self.rules.is_some();
         if !has_format_4 || budget.enforcement != Enforcement::Strict {
@@ -50,16 +49,21 @@ impl QuotaState {
         }
         let Some(window) = budget.window.span_at(self.now) else { return false };
         refill.is_fast_rolling()
-            && self.find(name, window.start).is_some_and(|bucket| self.is_rolling_bucket_bypassed(bucket))
+            && self
+                .accounts
+                .find(name, window.start)
+                .is_some_and(|bucket| self.is_rolling_bucket_bypassed(bucket))
     }
 
     /// Recalls the groups' advances of the next windows, if the bucket is a limit per second that bypasses the groups.
     /// A recall within such a window would bring the advance too late. Since data format 9.
     pub(in crate::quota_state) fn recall_next_advances(&mut self, bucket: BucketIndex) {
-        if self.refill_of(bucket) != Refill::EverySecond || !self.is_advanced(self.buckets[bucket].budget) {
+        if self.accounts.refill_of(bucket) != Refill::EverySecond
+            || !self.is_advanced(self.accounts[bucket].budget)
+        {
             return;
         }
-        let name = self.buckets[bucket].name();
+        let name = self.accounts[bucket].name();
         if !self.is_per_second_limit_bypassed(&name) {
             return;
         }
@@ -72,7 +76,8 @@ impl QuotaState {
 
     /// Whether a holder has demand for a rolling bucket, or a node already bypasses its group for it.
     fn is_rolling_bucket_bypassed(&self, bucket: BucketIndex) -> bool {
-        self.bucket_leases(&self.buckets[bucket])
+        self.accounts
+            .bucket_leases(bucket)
             .any(|(lease, _)| self.is_held_by_bypassing_node(lease) || self.has_demand(lease))
     }
 
@@ -80,9 +85,9 @@ impl QuotaState {
     fn is_per_second_limit_bypassed(&self, name: &BucketName) -> bool {
         let Ok(current) = self.current_window(name) else { return false };
         let starts = (0..=BYPASSED_WINDOWS).map(|back| current.start.minus(back * SECOND_MS));
-        let mut recent_buckets = starts.filter_map(|start| self.find(name, start));
+        let mut recent_buckets = starts.filter_map(|start| self.accounts.find(name, start));
         recent_buckets.any(|bucket| {
-            let mut leases = self.bucket_leases(&self.buckets[bucket]);
+            let mut leases = self.accounts.bucket_leases(bucket);
             leases.any(|(lease, _)| self.is_held_by_bypassing_node(lease)) || self.is_contended(bucket)
         })
     }
@@ -92,18 +97,18 @@ impl QuotaState {
     fn will_be_contended(&self, name: &BucketName) -> bool {
         let Ok(current) = self.current_window(name) else { return false };
         let starts = (1..=BYPASSED_WINDOWS).map(|ahead| current.start.plus(ahead * SECOND_MS));
-        starts.filter_map(|start| self.find(name, start)).any(|bucket| self.is_contended(bucket))
+        starts.filter_map(|start| self.accounts.find(name, start)).any(|bucket| self.is_contended(bucket))
     }
 
     /// Whether a one-second window has demand that shares cannot serve. Shares are enough only if all demand comes from
     /// one group, and the limit has at least one request for each busy node.
     fn is_contended(&self, bucket: BucketIndex) -> bool {
         let mut with_demand =
-            self.bucket_leases(&self.buckets[bucket]).filter(|(lease, _)| self.has_demand(*lease));
+            self.accounts.bucket_leases(bucket).filter(|(lease, _)| self.has_demand(*lease));
         let Some((_, first)) = with_demand.next() else { return false };
         let is_single_group = self.regions.is_group(first.session) && with_demand.next().is_none();
         let busy_nodes = self.total_demand(bucket).map_or(0, |demand| u64::from(demand.nodes));
-        !is_single_group || busy_nodes > base_capacity(self.rule_of(bucket))
+        !is_single_group || busy_nodes > base_capacity(self.accounts.rule_of(bucket))
     }
 
     /// Whether requests wait for a lease, or its holder has steady traffic and therefore keeps a share.
@@ -113,7 +118,7 @@ impl QuotaState {
 
     /// Whether a lease belongs to a node whose region has a group.
     fn is_held_by_bypassing_node(&self, lease: LeaseIndex) -> bool {
-        let session = self.leases[lease].session;
+        let session = self.accounts[lease].session;
         let has_group = |region: &str| self.groups().values().any(|group| group.region == region);
         !self.regions.is_group(session) && self.region_of(session).is_some_and(has_group)
     }

@@ -53,9 +53,9 @@ pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report,
 pub use self::rules::{GRANT_PERMIT_MS, Rules};
 pub use self::withheld::MAX_REGIONS;
 use super::QuotaState;
+use super::accounts::{BucketIndex, LeaseIndex};
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, Outcome};
-use super::slab::{BucketIndex, LeaseIndex};
 use crate::budget::BudgetId;
 use crate::unit::Amount;
 

@@ -7,10 +7,10 @@
 use super::messages::RegionReserves;
 use crate::budget::{BucketName, BudgetId};
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, LeaseIndex};
 use crate::quota_state::command::SessionId;
 use crate::quota_state::limits::MAX_NAME_BYTES;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
-use crate::quota_state::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
@@ -49,7 +49,7 @@ impl QuotaState {
     /// The unspent reserves of other regions in a bucket, which need not be open.
     pub fn reserved_elsewhere(&self, name: &BucketName, start: Timestamp, region: &str) -> Amount {
         let Some(reserved) = self.reserved(name.budget) else { return 0 };
-        match self.find(name, start) {
+        match self.accounts.find(name, start) {
             Some(bucket) => {
                 Amount::try_from(self.withheld_from(bucket, Some(region)).reserved_unspent).unwrap_or(0)
             }
@@ -76,9 +76,9 @@ impl QuotaState {
         self.regions.reserved.insert(id, reserved.clone());
         // Drop empty entries, and those of budgets that no longer exist. Then tell the groups, whose advances include
         // their reserves, and the denied sessions, for which a smaller reserve may have made room.
-        self.regions.reserved.retain(|id, all| !all.is_empty() && self.budgets.contains_key(id));
+        self.regions.reserved.retain(|id, all| !all.is_empty() && self.accounts.budgets.contains_key(id));
         self.broadcast_terms(id);
-        for bucket in self.buckets_of(id) {
+        for bucket in self.accounts.buckets_of(id) {
             self.notify_denied(bucket, notifications);
         }
         Ok(())
@@ -87,12 +87,12 @@ impl QuotaState {
     /// The free amount for the session's region. Negative if leases, advances and reserves exceed the balance.
     pub(in crate::quota_state) fn free_for(&self, bucket: BucketIndex, session: SessionId) -> i128 {
         let Withheld { advanced, silent, reserved, .. } = self.withheld(bucket, session);
-        self.free(bucket) - advanced - silent - reserved
+        self.accounts.free(bucket) - advanced - silent - reserved
     }
 
     /// The amount that may be granted to the session now.
     pub(in crate::quota_state) fn grantable(&self, bucket: BucketIndex, session: SessionId) -> Amount {
-        self.buckets[bucket].grantable(self.free_for(bucket, session))
+        self.accounts[bucket].grantable(self.free_for(bucket, session))
     }
 
     /// What is withheld from a session, which depends on its region.
@@ -105,7 +105,7 @@ impl QuotaState {
 
     /// What is withheld from the region `requester`. `None` stands for a holder that is in no region.
     fn withheld_from(&self, bucket_index: BucketIndex, requester: Option<&str>) -> Withheld {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         let mut withheld = Withheld::default();
         for (group, amount) in self.unclaimed(bucket_index) {
             if self.is_active(group) {
@@ -129,9 +129,9 @@ impl QuotaState {
         // Reserves created late in a window may exceed what is left. The requester's own reserve then takes priority,
         // so other regions' reserves are capped at what remains after it. For example, if 100 are free and two regions
         // each have a reserve of 80, only 20 are withheld from either of them.
-        let free = self.free(bucket_index) - withheld.silent;
+        let free = self.accounts.free(bucket_index) - withheld.silent;
         let room_now = free - withheld.advanced - i128::from(own.untaken);
-        let room_after_recalls = free + i128::from(bucket.outstanding) - i128::from(own.unspent);
+        let room_after_recalls = free + i128::from(bucket.outstanding()) - i128::from(own.unspent);
         withheld.reserved = withheld.reserved.min(room_now).max(0);
         withheld.reserved_unspent = withheld.reserved_unspent.min(room_after_recalls).max(0);
         withheld
@@ -142,7 +142,7 @@ impl QuotaState {
         let left = self.reserve_left(bucket, region);
         let mut rest = ReserveRest { untaken: left, unspent: left };
         let leased =
-            self.bucket_leases(&self.buckets[bucket]).map(|(_, lease)| (lease.session, lease.outstanding()));
+            self.accounts.bucket_leases(bucket).map(|(_, lease)| (lease.session, lease.outstanding()));
         for (holder, amount) in leased.chain(self.unclaimed(bucket)) {
             if self.region_of(holder) == Some(region) {
                 rest.untaken = rest.untaken.saturating_sub(amount);
@@ -159,16 +159,16 @@ impl QuotaState {
         let for_region = |amounts: Option<&RegionReserves>| {
             amounts.and_then(|by_region| by_region.get(region)).copied().unwrap_or(0)
         };
-        let reserve = for_region(self.reserved(self.buckets[bucket].budget));
+        let reserve = for_region(self.reserved(self.accounts[bucket].budget));
         let spent = for_region(self.regions.spent.get(&bucket));
         reserve.saturating_sub(spent)
     }
 
     /// Counts a lease's spend against the reserve of its holder's region.
     pub(in crate::quota_state) fn spend_reserved(&mut self, lease: LeaseIndex, amount: Amount) {
-        let bucket = self.leases[lease].bucket;
-        let session = self.leases[lease].session;
-        let Some(reserved) = self.reserved(self.buckets[bucket].budget) else { return };
+        let bucket = self.accounts[lease].bucket;
+        let session = self.accounts[lease].session;
+        let Some(reserved) = self.reserved(self.accounts[bucket].budget) else { return };
         if let Some(region) = self.region_of(session).filter(|region| reserved.contains_key(*region)) {
             let region = region.to_owned();
             let spent = self.regions.spent.entry(bucket).or_default().entry(region).or_default();

@@ -23,14 +23,13 @@ pub(in crate::quota_state) use self::restore::UnconfirmedRestore;
 use super::messages::{Advance, Availability, Report, Urgency};
 use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
 use crate::budget::BudgetId;
-use crate::quota_state::QuotaState;
-use crate::quota_state::bucket::{Supply, base_capacity};
+use crate::quota_state::accounts::{BucketIndex, base_capacity};
 use crate::quota_state::rows::{Row, RowKey};
-use crate::quota_state::slab::BucketIndex;
+use crate::quota_state::{Budget, QuotaState};
 use crate::time::Timestamp;
 use crate::unit::Amount;
+use crate::window::Window;
 use crate::window::rolling::BucketPart;
-use crate::window::{Window, rolling};
 
 /// The interval between reports if there are changes, none of them urgent.
 const REPORT_MS: u64 = 250;
@@ -165,28 +164,26 @@ impl GroupState {
 impl QuotaState {
     /// Whether this is a regional quota state that has not received `budget` yet.
     pub fn awaits_budget(&self, budget: BudgetId) -> bool {
-        // Budget IDs ascend, and `next_budget` holds the highest one that the group has received.
-        self.group_state().is_some() && budget.0 > self.next_budget
+        // Budget IDs ascend, and `last_budget_id` holds the highest one that the group has received.
+        self.group_state().is_some() && budget.0 > self.accounts.last_budget_id
     }
 
     /// Funds a new bucket with the advance, or with nothing if its window begins after the grant permit has ended. Does
     /// nothing in the global quota state.
-    pub(in crate::quota_state) fn take_advance(&mut self, bucket_index: BucketIndex) {
-        let advance = self.advance_of(bucket_index).amount;
+    pub(in crate::quota_state) fn take_advance(&mut self, bucket: BucketIndex) {
+        let advance = self.advance_of(bucket).amount;
         let Some(group_state) = &mut self.regions.group_state else { return };
-        let bucket = &mut self.buckets[bucket_index];
-        let advance = if bucket.window.start < group_state.until { advance } else { 0 };
-        let progress = rolling::RefillProgress { upto: self.now, remainder: 0 };
-        bucket.supply = Some(Box::new(Supply { total: advance, progress }));
-        group_state.buckets.insert(bucket_index, Borrowed { advance, ..Borrowed::default() });
-        group_state.changed.insert(bucket_index);
+        let advance = if self.accounts[bucket].window.start < group_state.until { advance } else { 0 };
+        self.accounts.fund(bucket, advance, self.now);
+        group_state.buckets.insert(bucket, Borrowed { advance, ..Borrowed::default() });
+        group_state.changed.insert(bucket);
     }
 
     /// The group's advance on a bucket. A bucket whose override is below the budget's limit has none.
     fn advance_of(&self, bucket_index: BucketIndex) -> Advance {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         match self.group_state() {
-            Some(group_state) if !self.budgets[&bucket.budget].is_reduced(&bucket.key) => {
+            Some(group_state) if !self.accounts.budgets[&bucket.budget].is_reduced(&bucket.key) => {
                 group_state.advance(bucket.budget)
             }
             Some(_) | None => Advance::default(),
@@ -196,10 +193,10 @@ impl QuotaState {
     /// What the group tries to hold of a bucket that is in use. This is the budget's advance, scaled down if an
     /// override lowers the bucket's capacity: half the capacity gives half the advance.
     fn stock_level(&self, bucket: BucketIndex) -> Amount {
-        let budget = self.buckets[bucket].budget;
+        let budget = self.accounts[bucket].budget;
         let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
-        let bucket_capacity = base_capacity(self.rule_of(bucket));
-        let budget_capacity = base_capacity(&self.budgets[&budget].budget);
+        let bucket_capacity = base_capacity(self.accounts.rule_of(bucket));
+        let budget_capacity = base_capacity(&self.accounts.budgets[&budget].budget);
         if bucket_capacity >= budget_capacity {
             return advance;
         }
@@ -226,21 +223,20 @@ impl QuotaState {
 
         let rate = self.advance_of(bucket_index).rate;
         let Some(group_state) = &mut self.regions.group_state else { return };
-        let bucket = &mut self.buckets[bucket_index];
-        let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
+        let budget = self.accounts[bucket_index].budget;
+        let Window::Rolling(rolling) = self.accounts.budgets[&budget].budget.window else { return };
         let disconnected_at = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
         if self.now <= disconnected_at || group_state.is_grant_permit_expired(self.now) {
             return;
         }
-        let Some(supply) = &mut bucket.supply else { return };
         let Some(borrowed) = group_state.buckets.get_mut(&bucket_index) else { return };
+        let unrefilled = self.accounts[bucket_index].spent() - borrowed.spent - borrowed.refilled;
+        let Some(progress) = self.accounts[bucket_index].progress_mut() else { return };
 
         // The time before the disconnection earns nothing, because the global quota state refilled for it.
-        supply.progress.upto = supply.progress.upto.max(disconnected_at);
-        let unreported = bucket.spent - borrowed.spent;
-        let unrefilled = unreported - borrowed.refilled;
-        let fresh = rolling.refill(rate, &mut supply.progress, self.now, unrefilled);
-        supply.total += fresh;
+        progress.upto = progress.upto.max(disconnected_at);
+        let fresh = rolling.refill(rate, progress, self.now, unrefilled);
+        self.accounts.add_supply(bucket_index, fresh);
         borrowed.refilled += fresh;
 
         // What a disconnected group refills is for its own nodes, so a recall without a deadline no longer applies.
@@ -251,7 +247,7 @@ impl QuotaState {
 
     /// Whether the group refills its part of the bucket even while it is connected. See `shares`.
     fn refills_itself(&self, bucket: BucketIndex) -> bool {
-        self.rules.is_some() && self.refill_of(bucket).is_fast_rolling()
+        self.rules.is_some() && self.accounts.refill_of(bucket).is_fast_rolling()
     }
 
     /// Refills a bucket that fills within seconds. The group's part of it is what the group has not leased out, plus
@@ -261,14 +257,13 @@ impl QuotaState {
         // `headroom` is the most that this refill may add. `capacity` is the size of the group's part.
         let headroom = if self.has_lost_grant_permit() { 0 } else { self.unrefilled(bucket_index) };
         let capacity = headroom.saturating_add(self.unlent(bucket_index));
-        let bucket = &mut self.buckets[bucket_index];
-        let rule = self.budgets[&bucket.budget].rule(&bucket.key);
-        let Window::Rolling(rolling) = &rule.window else { return };
-        let Some(supply) = &mut bucket.supply else { return };
-
-        let part = BucketPart { limit: rule.limit, capacity };
-        let fresh = rolling.refill_for(part, &mut supply.progress, self.now, headroom);
-        supply.total += fresh;
+        let &Budget { window: Window::Rolling(rolling), limit, .. } = self.accounts.rule_of(bucket_index)
+        else {
+            return;
+        };
+        let Some(progress) = self.accounts[bucket_index].progress_mut() else { return };
+        let fresh = rolling.refill_for(BucketPart { limit, capacity }, progress, self.now, headroom);
+        self.accounts.add_supply(bucket_index, fresh);
         self.report_refilled(bucket_index, fresh);
     }
 
@@ -276,8 +271,8 @@ impl QuotaState {
     pub(in crate::quota_state) fn unrefilled(&self, bucket: BucketIndex) -> Amount {
         let borrowed = self.group_state().and_then(|group_state| group_state.buckets.get(&bucket));
         match borrowed {
-            Some(borrowed) if self.is_rolling(bucket) => {
-                self.buckets[bucket].spent - borrowed.spent - borrowed.refilled
+            Some(borrowed) if self.accounts.is_rolling(bucket) => {
+                self.accounts[bucket].spent() - borrowed.spent - borrowed.refilled
             }
             Some(_) | None => 0,
         }
@@ -320,14 +315,13 @@ impl QuotaState {
     /// Withdraws up to `max` from the bucket, to be reported as returned. At least `keep` stays in the region, counting
     /// both the group's own amount and its nodes' leases.
     fn return_to_global(&mut self, bucket: BucketIndex, max: Amount, keep: Amount) {
-        let in_region = self.unlent(bucket) + self.buckets[bucket].outstanding;
+        let in_region = self.unlent(bucket) + self.accounts[bucket].outstanding();
         let amount = max.min(in_region.saturating_sub(keep));
         if amount == 0 {
             return;
         }
 
-        let Some(supply) = &mut self.buckets[bucket].supply else { return };
-        supply.total -= amount;
+        self.accounts.remove_supply(bucket, amount);
         let borrowed = self.borrowed_mut(bucket);
         borrowed.returned += amount;
         borrowed.returned_ever = borrowed.returned_ever.saturating_add(amount);
@@ -336,7 +330,7 @@ impl QuotaState {
 
     /// The part of a bucket that the group holds and has not leased to a node.
     fn unlent(&self, bucket: BucketIndex) -> Amount {
-        Amount::try_from(self.free(bucket)).unwrap_or(0)
+        Amount::try_from(self.accounts.free(bucket)).unwrap_or(0)
     }
 
     fn group_state_mut(&mut self) -> &mut GroupState {

@@ -14,10 +14,10 @@ use super::Recalled;
 use super::report::TOP_UP_MS;
 use crate::budget::{Budget, BudgetId};
 use crate::overrides::Overrides;
+use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, BudgetEntry};
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
-use crate::quota_state::slab::BucketIndex;
-use crate::quota_state::{BudgetEntry, QuotaState};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
@@ -52,7 +52,7 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
         // Only an empty quota state can become regional. One that has had budgets or sessions is the global one.
-        if self.group_state().is_none() && (self.next_budget > 0 || self.next_session > 0) {
+        if self.group_state().is_none() && (self.accounts.last_budget_id > 0 || self.last_session_id > 0) {
             return Err(Rejected::invalid("command", "a command for the global ledger"));
         }
         if batch.after != self.group_state_mut().notices_applied {
@@ -101,7 +101,7 @@ impl QuotaState {
             }
             NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
             NoticeKind::Lent { bucket, window, granted, covered, availability } => {
-                if let Some(bucket_index) = self.find(bucket, window.start) {
+                if let Some(bucket_index) = self.accounts.find(bucket, window.start) {
                     let loan = Loan { granted: *granted, covered: *covered };
                     self.apply_grant(bucket_index, loan, *availability, notifications);
                 }
@@ -109,7 +109,7 @@ impl QuotaState {
             NoticeKind::Recall { bucket, window, urgency, keep } => {
                 // Opening the bucket takes the advance, so that the group can claim it and return a part of it.
                 let bucket_index =
-                    self.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window));
+                    self.accounts.find(bucket, window.start).or_else(|| self.open_bucket(bucket, *window));
                 if let Some(bucket_index) = bucket_index {
                     self.apply_recall(bucket_index, *urgency, *keep, notifications);
                 }
@@ -117,7 +117,7 @@ impl QuotaState {
             NoticeKind::Close => self.group_state_mut().is_closing = true,
             NoticeKind::Rules(rules) => self.rules = Some(*rules),
             NoticeKind::Share { bucket, window, share } => {
-                if let Some(bucket_index) = self.find(bucket, window.start)
+                if let Some(bucket_index) = self.accounts.find(bucket, window.start)
                     && self.has_shares(bucket_index)
                 {
                     self.shares.set_borrowed(bucket_index, *share);
@@ -150,7 +150,7 @@ impl QuotaState {
     }
 
     fn has_open_buckets(&self, budget: BudgetId) -> bool {
-        self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0)
+        self.accounts.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0)
     }
 
     /// Adapts the open buckets of `budgets` to their new terms.
@@ -159,14 +159,14 @@ impl QuotaState {
         budgets: &BTreeSet<BudgetId>,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
+        let open = self.accounts.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
         for bucket_index in open.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
             // The availability was computed for the old terms.
             self.borrowed_mut(bucket_index).availability = None;
             // A smaller advance also applies to open buckets. The group returns what exceeds its new target level,
             // unless a node is waiting for a grant, or shares determine how much the group holds.
             if self.rules.is_some()
-                && self.buckets[bucket_index].denied == 0
+                && self.accounts[bucket_index].denied == 0
                 && !self.has_shares(bucket_index)
             {
                 let surplus = self.unlent(bucket_index).saturating_sub(self.stock_level(bucket_index));
@@ -187,17 +187,17 @@ impl QuotaState {
         overrides: &Overrides,
         advance: Advance,
     ) {
-        // `next_budget` holds the highest ID seen, so that a budget that has not arrived yet can be recognized.
-        self.next_budget = self.next_budget.max(id.0);
+        // `last_budget_id` holds the highest ID seen, so that a budget that has not arrived yet can be recognized.
+        self.accounts.last_budget_id = self.accounts.last_budget_id.max(id.0);
         if let Some(budget) = budget {
-            let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+            let entry = self.accounts.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
             entry.budget = budget.clone();
             entry.set_overrides(overrides);
             self.group_state_mut().advances.insert(id, advance);
         } else {
             // A deleted budget stays in the table while it has open buckets.
-            self.budgets.entry(id).and_modify(|entry| entry.deleted = true);
-            self.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
+            self.accounts.budgets.entry(id).and_modify(|entry| entry.deleted = true);
+            self.accounts.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
             self.group_state_mut().advances.remove(&id);
         }
     }
@@ -225,9 +225,7 @@ impl QuotaState {
         if granted > 0 {
             borrowed.recalled = None;
         }
-        if let Some(supply) = &mut self.buckets[bucket].supply {
-            supply.total = supply.total.saturating_add(granted).saturating_add(covered);
-        }
+        self.accounts.add_supply(bucket, granted.saturating_add(covered));
 
         // A larger capacity, or an unresponsive holder that has come back, can change the answer to a denied request.
         let may_denials_be_stale = before.is_some_and(|before| {

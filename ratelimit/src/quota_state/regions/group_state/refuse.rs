@@ -7,10 +7,10 @@
 //! unresponsive holders have. A `slot` is the index of a bucket.
 
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::BucketIndex;
 use crate::quota_state::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};
 use crate::quota_state::outcome::Verdict;
 use crate::quota_state::regions::messages::{Availability, Urgency};
-use crate::quota_state::slab::BucketIndex;
 use crate::unit::Amount;
 use crate::window::{RefillProgress, Window};
 
@@ -87,11 +87,11 @@ impl QuotaState {
 
     /// The denial of a request that neither the group nor the global quota state can pay for.
     fn exhausted(&self, bucket_index: BucketIndex, local: Shortfall, global: Availability) -> Verdict {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         // What would be missing even if the global quota state lent all that it could.
         let missing = local.missing - global.at_best;
         let now = self.now;
-        let rule = self.rule_of(bucket_index);
+        let rule = self.accounts.rule_of(bucket_index);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
                 // When `missing` will have been refilled, counting from now. `RefillProgress` is the refill's starting point.
@@ -127,7 +127,7 @@ impl QuotaState {
         // Both are running totals, so the difference is what the group has returned since the availability was
         // computed.
         let returned = own.returned_ever.saturating_sub(global.returned);
-        let rule = self.rule_of(bucket);
+        let rule = self.accounts.rule_of(bucket);
         // What a rolling bucket has refilled between `at` and now, up to its burst.
         let more = match &rule.window {
             Window::Rolling(rolling) => rolling.refill(

@@ -11,11 +11,10 @@ use std::mem::take;
 
 use super::notices::IN_USE_MS;
 use crate::quota_state::QuotaState;
-use crate::quota_state::bucket::base_capacity;
+use crate::quota_state::accounts::{BucketIndex, base_capacity};
 use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
 use crate::quota_state::regions::messages::{BucketDelta, BucketRequest, Report};
 use crate::quota_state::rows::{Row, RowKey};
-use crate::quota_state::slab::BucketIndex;
 use crate::unit::Amount;
 
 /// Max total length of the names in one report's rows.
@@ -41,7 +40,7 @@ impl QuotaState {
         let rows = self.take_unreported_rows();
         let now = self.now;
         // A closing group's report is its last once no bucket, session or row is left.
-        let is_empty = self.buckets.len() == 0 && self.sessions().next().is_none();
+        let is_empty = self.accounts.buckets.len() == 0 && self.sessions().next().is_none();
         let group_state = self.group_state_mut();
         group_state.drafted_at = now;
         group_state.report = Some(Report {
@@ -75,12 +74,12 @@ impl QuotaState {
         let unlent = self.unlent(bucket_index);
         let sequence = self.group_state_mut().confirmed_reports + 1;
         // The amount by which the bucket is overdrawn, or 0.
-        let deficit = Amount::try_from(-self.free(bucket_index)).unwrap_or(0);
+        let deficit = Amount::try_from(-self.accounts.free(bucket_index)).unwrap_or(0);
         // The part of the spend that is the balance of lost nodes' leases.
-        let forfeited = self.forfeited_in(bucket_index);
-        let bucket = &self.buckets[bucket_index];
+        let forfeited = self.accounts.forfeited_in(bucket_index);
+        let bucket = &self.accounts[bucket_index];
         let window = bucket.window;
-        let total_spent = bucket.spent;
+        let total_spent = bucket.spent();
         let bucket = bucket.name();
         let now = self.now;
 
@@ -122,15 +121,15 @@ impl QuotaState {
         // If nodes hold shares, the group asks for one share that covers them all. The exception is a denied amount
         // that may exceed the bucket's capacity. Only the response to `More` says whether it can ever be granted, and
         // the node needs that to give its client a final refusal.
-        let capacity = base_capacity(self.rule_of(bucket_index));
+        let capacity = base_capacity(self.accounts.rule_of(bucket_index));
         let may_exceed_capacity = smallest_new_denial.is_some_and(|amount| amount > capacity);
         let share_demand = if may_exceed_capacity { None } else { self.total_demand(bucket_index) };
         if share_demand.is_none() {
             self.shares.forget_bucket(bucket_index);
         }
 
-        let bucket = &self.buckets[bucket_index];
-        let is_over = bucket.window.end <= self.now || self.budgets[&bucket.budget].deleted;
+        let bucket = &self.accounts[bucket_index];
+        let is_over = bucket.window.end <= self.now || self.accounts.budgets[&bucket.budget].deleted;
         let is_leased = bucket.leases > 0;
         if is_over {
             return if is_leased { BucketRequest::Nothing } else { BucketRequest::Close };
@@ -152,11 +151,13 @@ impl QuotaState {
         bucket_index: BucketIndex,
         smallest_new_denial: Option<Amount>,
     ) -> BucketRequest {
-        let bucket = &self.buckets[bucket_index];
-        let free = self.free(bucket_index); // Negative if the bucket is overdrawn.
+        let free = self.accounts.free(bucket_index); // Negative if the bucket is overdrawn.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
-        let total_denied =
-            self.bucket_leases(bucket).map(|(_, lease)| lease.denied_need).fold(0, Amount::saturating_add);
+        let total_denied = self
+            .accounts
+            .bucket_leases(bucket_index)
+            .map(|(_, lease)| lease.denied_need)
+            .fold(0, Amount::saturating_add);
         let (need, min_need) = match smallest_new_denial {
             // The total is the smaller one if that denial has been served or withdrawn since.
             Some(smallest) => (lacking(total_denied), lacking(smallest.min(total_denied))),
@@ -177,7 +178,7 @@ impl QuotaState {
     fn idle_request(&mut self, bucket: BucketIndex) -> BucketRequest {
         let now = self.now;
         let unlent = self.unlent(bucket);
-        let end = self.buckets[bucket].window.end;
+        let end = self.accounts[bucket].window.end;
         let missing = self.advance_of(bucket).amount.saturating_sub(unlent);
         let borrowed = self.borrowed_mut(bucket);
         // Do not close the bucket in the report that claims it, because the global quota state may be
@@ -192,7 +193,7 @@ impl QuotaState {
         }
         // Look at the bucket again: at once if it only waits for its claim, and otherwise when the backoff ends.
         let next_check = if missing == 0 { now } else { borrowed.quiet_until };
-        self.schedule_check(bucket, next_check.min(end));
+        self.accounts.schedule_check(bucket, next_check.min(end));
         if is_due { BucketRequest::TopUp(missing) } else { BucketRequest::Nothing }
     }
 

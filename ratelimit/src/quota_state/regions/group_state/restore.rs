@@ -7,11 +7,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::BucketIndex;
 use crate::quota_state::command::SessionId;
 use crate::quota_state::forfeits::Forfeit;
 use crate::quota_state::regions::SKEW_MS;
 use crate::quota_state::regions::messages::{RegionCommand, RestoredForfeit};
-use crate::quota_state::slab::BucketIndex;
 
 /// Max restored forfeits that wait for a confirmation, which keeps their command small enough for the log.
 const MAX_UNCONFIRMED: usize = 10_000;
@@ -42,7 +42,7 @@ impl QuotaState {
         forfeit: Forfeit,
     ) -> bool {
         // `borrowed` has the bucket's totals as of the last report.
-        let unreported = self.forfeited_in(bucket_index) - self.borrowed_mut(bucket_index).forfeited;
+        let unreported = self.accounts.forfeited_in(bucket_index) - self.borrowed_mut(bucket_index).forfeited;
         let reported = forfeit.amount.saturating_sub(unreported);
         if reported == 0 {
             return true;
@@ -57,7 +57,7 @@ impl QuotaState {
         // A report that is already drafted may have been applied, so this waits for the one after it.
         let group_state = self.group_state_mut();
         let drafted_reports = group_state.confirmed_reports + u64::from(group_state.report.is_some());
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         // The global quota state compares the time with its own, and the group's clock may be ahead of that.
         let at = forfeit.at.minus(SKEW_MS);
         let restored = RestoredForfeit {

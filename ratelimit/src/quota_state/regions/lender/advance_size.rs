@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Phase;
 use crate::budget::{Budget, BudgetId, Enforcement};
 use crate::quota_state::QuotaState;
-use crate::quota_state::bucket::base_capacity;
+use crate::quota_state::accounts::base_capacity;
 use crate::quota_state::command::SessionId;
 use crate::quota_state::regions::messages::Advance;
 use crate::unit::Amount;
@@ -25,7 +25,7 @@ impl QuotaState {
     /// of 1,000, two regions and no reserves, each gets 250. That part is capped at what the group's recent spend
     /// justifies, and the total at what the other groups' advances leave.
     pub(super) fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
-        let rule = &self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
+        let rule = &self.accounts.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget;
         let group = &self.groups()[&id];
         if !allows_advance(rule) || group.phase == Phase::Closing {
             return Some(Advance::default());

@@ -23,11 +23,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::budget::BudgetId;
 use crate::overrides::Definition;
-use crate::quota_state::bucket::Bucket;
+use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{Bucket, BucketIndex, BudgetEntry};
 use crate::quota_state::command::SessionId;
 use crate::quota_state::regions::messages::{Advance, NoticeKind, Urgency};
-use crate::quota_state::slab::BucketIndex;
-use crate::quota_state::{BudgetEntry, QuotaState};
 use crate::unit::Amount;
 use crate::window::Refill;
 
@@ -62,14 +61,14 @@ impl QuotaState {
         &self,
         bucket_index: BucketIndex,
     ) -> impl Iterator<Item = (SessionId, Amount)> {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         self.groups().iter().filter_map(move |(id, group)| {
             let amount = group.advances.get(&bucket.budget)?.withheld.amount;
             // A group cannot take an advance if its grant permit ends before the window begins, or if an override has
             // lowered the bucket's limit (see `exemptions`). A group with a lease on the bucket has already claimed it.
             let is_unclaimed = amount > 0
                 && bucket.window.start < group.until
-                && self.lease_of(*id, bucket_index).is_none()
+                && self.accounts.lease_of(*id, bucket_index).is_none()
                 && !self.is_exempt(*id, bucket_index);
             is_unclaimed.then_some((*id, amount))
         })
@@ -166,10 +165,14 @@ impl QuotaState {
     /// before an advance shrinks, so that the time until now is refilled at the old rate.
     pub(super) fn refill_fast_buckets(&mut self) {
         // Before data format 4 there are no `rules`, and a command must have the same effect as in older releases.
-        if self.rules.is_none() || !self.budgets.values().any(may_have_fast_buckets) {
+        if self.rules.is_none() || !self.accounts.budgets.values().any(may_have_fast_buckets) {
             return;
         }
-        let fast = self.buckets.iter().filter(|(bucket, _)| self.refill_of(*bucket).is_fast_rolling());
+        let fast = self
+            .accounts
+            .buckets
+            .iter()
+            .filter(|(bucket, _)| self.accounts.refill_of(*bucket).is_fast_rolling());
         for bucket in fast.map(|(bucket, _)| bucket).collect::<Vec<_>>() {
             self.refill(bucket);
         }
@@ -232,7 +235,8 @@ impl QuotaState {
             let new_advance = self.advance(id, budget, region_count);
             // `None` if the group does not know the budget yet.
             let old_advance = self.groups()[&id].advances.get(&budget).map(|state| state.announced);
-            let has_open_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
+            let has_open_buckets =
+                self.accounts.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
 
             // Step 1: introduce a new budget with an advance of zero, so that the group can act on recalls for it.
             let is_new_to_group = old_advance.is_none() && new_advance.is_some();
@@ -304,11 +308,11 @@ impl QuotaState {
     /// A group takes its advance when it opens a bucket. If a bucket has no room for the larger advance, the group must
     /// open it first, with the old one. A recall with `Urgency::None` makes it do that, and takes nothing back.
     fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
-        let matching = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
+        let matching = self.accounts.buckets.iter().filter(|(_, bucket)| filter(bucket));
         for bucket_index in matching.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
             let lacks_room = self.free_for(bucket_index, id) < 0;
             // A bucket that the group has already claimed is recalled too: a report that closes it may be in transit.
-            if lacks_room || self.lease_of(id, bucket_index).is_some() {
+            if lacks_room || self.accounts.lease_of(id, bucket_index).is_some() {
                 self.send_recall(id, bucket_index, Urgency::None);
             }
         }

@@ -5,9 +5,8 @@
 //! `slot` is the index of a bucket, and `requester` and `lease_slot` are indexes of leases.
 
 use crate::quota_state::QuotaState;
-use crate::quota_state::lease::Recall;
+use crate::quota_state::accounts::{LeaseIndex, Recall};
 use crate::quota_state::regions::messages::Availability;
-use crate::quota_state::slab::LeaseIndex;
 use crate::unit::Amount;
 
 /// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
@@ -16,18 +15,18 @@ const RECALL_LAG_DIVISOR: u64 = 25;
 impl QuotaState {
     /// How much more of its bucket the holder of the lease `requester` could get.
     pub(super) fn availability_for(&self, requester: LeaseIndex) -> Availability {
-        let bucket_index = self.leases[requester].bucket;
-        let id = self.leases[requester].session;
-        let bucket = &self.buckets[bucket_index];
+        let bucket_index = self.accounts[requester].bucket;
+        let id = self.accounts[requester].session;
+        let bucket = &self.accounts[bucket_index];
         let withheld = self.withheld(bucket_index, id);
-        let capacity = bucket.capacity(self.rule_of(bucket_index));
+        let capacity = bucket.capacity(self.accounts.rule_of(bucket_index));
         // `soon` is what a request or a recall would probably bring. `at_best` is what there would be if every active
         // holder returned everything. `silent` is what the silent holders have.
         let mut soon = self.free_for(bucket_index, id) + withheld.advanced;
-        let mut at_best = self.free(bucket_index) - withheld.silent - withheld.reserved_unspent;
+        let mut at_best = self.accounts.free(bucket_index) - withheld.silent - withheld.reserved_unspent;
         let mut silent = withheld.silent;
         for (lease_index, lease) in
-            self.bucket_leases(bucket).filter(|(lease_index, _)| *lease_index != requester)
+            self.accounts.bucket_leases(bucket_index).filter(|(lease_index, _)| *lease_index != requester)
         {
             if !self.is_active(lease.session) {
                 silent += i128::from(lease.outstanding());
@@ -49,7 +48,7 @@ impl QuotaState {
             soon: non_negative(soon.min(at_best)),
             at_best: non_negative(at_best),
             silent: non_negative(silent),
-            returned: self.leases[requester].returned,
+            returned: self.accounts[requester].returned(),
             capacity,
         }
     }

@@ -39,12 +39,12 @@ impl QuotaState {
     /// Updates the part of each rate that is ceded (left) to disconnected groups. Rolling buckets are refilled at the
     /// old rate until `at`, and afterwards at the rate that remains.
     pub(super) fn cede_rates(&mut self, at: Timestamp) {
-        let is_changed = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
-        let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_changed).collect();
+        let is_changed = |budget: &BudgetId| self.accounts.budgets[budget].ceded != self.ceded(*budget);
+        let changed: BTreeSet<BudgetId> = self.accounts.budgets.keys().copied().filter(is_changed).collect();
         if changed.is_empty() {
             return;
         }
-        let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
+        let open = self.accounts.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
         for bucket_index in open.map(|(bucket_index, _)| bucket_index).collect::<Vec<_>>() {
             self.refill_until(bucket_index, at);
         }
@@ -53,8 +53,8 @@ impl QuotaState {
 
     /// Recomputes the ceded rate of every budget from the groups.
     pub(in crate::quota_state) fn derive_ceded(&mut self) {
-        let all: Vec<Amount> = self.budgets.keys().map(|budget| self.ceded(*budget)).collect();
-        for (entry, ceded) in self.budgets.values_mut().zip(all) {
+        let all: Vec<Amount> = self.accounts.budgets.keys().map(|budget| self.ceded(*budget)).collect();
+        for (entry, ceded) in self.accounts.budgets.values_mut().zip(all) {
             entry.ceded = ceded;
         }
     }

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::LeaseIndex;
 use crate::quota_state::command::SessionId;
 use crate::quota_state::limits::MAX_BUDGETS;
 use crate::quota_state::regions::Rules;
-use crate::quota_state::slab::LeaseIndex;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 
@@ -45,8 +45,8 @@ impl QuotaState {
         spent: Amount,
         need: Amount,
     ) -> Option<BudgetId> {
-        let id = self.leases[lease].session;
-        let budget = self.buckets[self.leases[lease].bucket].budget;
+        let id = self.accounts[lease].session;
+        let budget = self.accounts[self.accounts[lease].bucket].budget;
         // `rules` is set from data format 4 on. Before that, demand is not measured.
         if self.rules.is_none() || spent.max(need) == 0 {
             return None;
@@ -79,7 +79,7 @@ impl QuotaState {
         // The peaks of the period that has ended.
         let mut last: BTreeMap<BudgetId, Amount> = BTreeMap::new();
         for (lease, spent) in std::mem::take(&mut demand.spent) {
-            let peak = last.entry(self.buckets[self.leases[lease].bucket].budget).or_default();
+            let peak = last.entry(self.accounts[self.accounts[lease].bucket].budget).or_default();
             *peak = spent.max(*peak);
         }
         // A peak halves with each period, unless the last period's spend was higher.
@@ -98,7 +98,7 @@ impl QuotaState {
         let peak = self.demand.get(&id).and_then(|demand| demand.peaks.get(&budget)).copied().unwrap_or(0);
         // The peak is per period, and `partition_ms` is how long a partition an advance should last through.
         let expected = peak.saturating_mul(rules.partition_ms.div_ceil(PERIOD_MS));
-        let floor = min_advance(&self.budgets[&budget].budget.unit);
+        let floor = min_advance(&self.accounts.budgets[&budget].budget.unit);
         if expected <= floor { floor } else { expected.checked_next_power_of_two().unwrap_or(Amount::MAX) }
     }
 

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::super::messages::Advance;
 use crate::budget::{BudgetId, Key};
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::BucketIndex;
 use crate::quota_state::command::SessionId;
-use crate::quota_state::slab::BucketIndex;
 
 /// The exemptions of each group and budget that has any.
 pub(in crate::quota_state) type Exemptions = BTreeMap<(SessionId, BudgetId), Exemption>;
@@ -31,13 +31,13 @@ pub(in crate::quota_state) struct Exemption {
 impl QuotaState {
     /// Whether the group is known to take no advance of a bucket.
     pub(super) fn is_exempt(&self, group: SessionId, bucket_index: BucketIndex) -> bool {
-        let bucket = &self.buckets[bucket_index];
+        let bucket = &self.accounts[bucket_index];
         self.exemptions.get(&(group, bucket.budget)).is_some_and(|one| one.confirmed.contains(&bucket.key))
     }
 
     /// Whether no group takes an advance of a bucket, or refills it at a share of the budget's rate.
     pub(in crate::quota_state) fn is_exempt_everywhere(&self, bucket: BucketIndex) -> bool {
-        let budget = self.buckets[bucket].budget;
+        let budget = self.accounts[bucket].budget;
         self.groups().iter().all(|(id, group)| {
             group.advances.get(&budget).is_none_or(|state| state.withheld == Advance::default())
                 || self.is_exempt(*id, bucket)
@@ -47,7 +47,7 @@ impl QuotaState {
     /// Records which of a budget's buckets are exempt in the terms that the group is about to get. Call this before
     /// sending those terms and raising the advance. Returns whether an exemption has ended.
     pub(super) fn announce_exemptions(&mut self, group: SessionId, budget: BudgetId) -> bool {
-        let announced: BTreeSet<Key> = match self.budgets.get(&budget) {
+        let announced: BTreeSet<Key> = match self.accounts.budgets.get(&budget) {
             Some(entry) if !entry.deleted => {
                 entry.overridden.keys().filter(|key| entry.is_reduced(key)).cloned().collect()
             }
@@ -104,6 +104,6 @@ impl QuotaState {
     /// Refills a budget's rolling buckets up to now. The rates depend on the exemptions, so call this before
     /// they change.
     fn refill_buckets_of(&mut self, budget: BudgetId) {
-        self.buckets_of(budget).into_iter().for_each(|bucket| self.refill(bucket));
+        self.accounts.buckets_of(budget).into_iter().for_each(|bucket| self.refill(bucket));
     }
 }

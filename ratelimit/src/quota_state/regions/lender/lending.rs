@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Phase;
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, LeaseIndex};
 use crate::quota_state::outcome::LeaseNotification;
 use crate::quota_state::regions::messages::{BucketRequest, NoticeKind, Urgency};
 use crate::quota_state::shares::Share;
-use crate::quota_state::slab::{BucketIndex, LeaseIndex};
 use crate::unit::{Amount, MAX_AMOUNT};
 
 /// State of a group's lease in addition to its totals.
@@ -61,8 +61,8 @@ impl QuotaState {
             }
             BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
                 // Nothing is lent, but the group must learn if more of its overrun is covered.
-                let id = self.leases[lease].session;
-                if self.groups()[&id].leases[&lease].covered < self.leases[lease].covered {
+                let id = self.accounts[lease].session;
+                if self.groups()[&id].leases[&lease].covered < self.accounts[lease].covered() {
                     self.lend(lease, 0);
                 }
             }
@@ -77,8 +77,8 @@ impl QuotaState {
         need: WaitingNeed,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let id = self.leases[lease].session;
-        let bucket = self.leases[lease].bucket;
+        let id = self.accounts[lease].session;
+        let bucket = self.accounts[lease].bucket;
         let idle = self.groups()[&id].leases[&lease].idle;
         let free = self.lendable(lease);
 
@@ -109,7 +109,7 @@ impl QuotaState {
 
     /// The most that a group may take only to restock. This leaves out what other holders' requests are waiting for.
     fn restockable(&self, lease: LeaseIndex) -> Amount {
-        let bucket = self.leases[lease].bucket;
+        let bucket = self.accounts[lease].bucket;
         let needed_by_others = self.total_need(bucket).saturating_sub(self.need_of(lease));
         self.lendable(lease).saturating_sub(needed_by_others)
     }
@@ -117,7 +117,7 @@ impl QuotaState {
     /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes
     /// groups that are not using the bucket, and empty leases that nodes still have from before their group opened.
     fn competitors(&self, requester: LeaseIndex) -> u64 {
-        let leases = self.bucket_leases(&self.buckets[self.leases[requester].bucket]);
+        let leases = self.accounts.bucket_leases(self.accounts[requester].bucket);
         let competing = leases.filter(|(lease_index, lease)| {
             let is_in_use = match self.group_lease(*lease_index) {
                 Some(lent) => lent.is_in_use,
@@ -138,11 +138,11 @@ impl QuotaState {
     /// Lends a group the part of its region's reserve that it lacks. A group that opened the bucket with less than its
     /// current advance would otherwise face a partition without the reserve.
     pub(super) fn lend_reserve(&mut self, lease: LeaseIndex, notifications: &mut Vec<LeaseNotification>) {
-        let id = self.leases[lease].session;
-        let bucket = self.leases[lease].bucket;
+        let id = self.accounts[lease].session;
+        let bucket = self.accounts[lease].bucket;
         let group = &self.groups()[&id];
         let missing =
-            self.reserve_left(bucket, &group.region).saturating_sub(self.leases[lease].outstanding());
+            self.reserve_left(bucket, &group.region).saturating_sub(self.accounts[lease].outstanding());
         if missing == 0 || group.phase == Phase::Closing {
             return;
         }
@@ -160,8 +160,8 @@ impl QuotaState {
 
     /// Tells a group the size of its share, and lends it `granted`.
     pub(in crate::quota_state) fn send_share(&mut self, lease: LeaseIndex, share: Share, granted: Amount) {
-        let id = self.leases[lease].session;
-        let bucket = &self.buckets[self.leases[lease].bucket];
+        let id = self.accounts[lease].session;
+        let bucket = &self.accounts[self.accounts[lease].bucket];
         let notice = NoticeKind::Share { bucket: bucket.name(), window: bucket.window, share };
         self.group_mut(id).push_notice(notice);
         if granted > 0 {
@@ -173,7 +173,7 @@ impl QuotaState {
     pub(in crate::quota_state) fn serve_groups(&mut self, bucket: BucketIndex) {
         for lease in self.leases_of_groups(bucket) {
             let free = self.lendable(lease);
-            let id = self.leases[lease].session;
+            let id = self.accounts[lease].session;
             let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
             if let Some(need) = *waits
                 && need.smallest <= free
@@ -191,25 +191,25 @@ impl QuotaState {
 
     /// The most that can be added to a lease now.
     pub(in crate::quota_state) fn lendable(&self, lease: LeaseIndex) -> Amount {
-        let lease = &self.leases[lease];
-        let bucket = &self.buckets[lease.bucket];
+        let lease = &self.accounts[lease];
+        let bucket = &self.accounts[lease.bucket];
         if bucket.window.end <= self.now
-            || self.budgets[&bucket.budget].deleted
+            || self.accounts.budgets[&bucket.budget].deleted
             || !self.is_active(lease.session)
         {
             return 0;
         }
-        self.grantable(lease.bucket, lease.session).min(MAX_AMOUNT.saturating_sub(lease.granted))
+        self.grantable(lease.bucket, lease.session).min(MAX_AMOUNT.saturating_sub(lease.granted()))
     }
 
     /// Adds `granted` to a group's lease, and tells the group. A grant of 0 only updates the group's availability.
     fn lend(&mut self, lease: LeaseIndex, granted: Amount) {
-        self.add_grant(lease, granted);
+        self.accounts.add_grant(lease, granted);
         let availability = self.availability_for(lease);
-        let record = &self.leases[lease];
+        let record = &self.accounts[lease];
         let id = record.session;
-        let all_covered = record.covered;
-        let bucket = &self.buckets[record.bucket];
+        let all_covered = record.covered();
+        let bucket = &self.accounts[record.bucket];
         let window = bucket.window;
         let name = bucket.name();
         let group = self.group_mut(id);
@@ -222,7 +222,7 @@ impl QuotaState {
 
     /// The group's state for a lease. `None` if the lease belongs to a node.
     pub(super) fn group_lease(&self, lease: LeaseIndex) -> Option<&GroupLease> {
-        self.groups().get(&self.leases[lease].session)?.leases.get(&lease)
+        self.groups().get(&self.accounts[lease].session)?.leases.get(&lease)
     }
 
     /// What to add to a bucket's free amount to get all that no node has leased: the groups' idle amounts, minus the
@@ -231,7 +231,7 @@ impl QuotaState {
         let idle = self
             .leases_of_groups(bucket)
             .into_iter()
-            .filter_map(|lease| Some(self.group_lease(lease)?.idle.min(self.leases[lease].outstanding())));
+            .filter_map(|lease| Some(self.group_lease(lease)?.idle.min(self.accounts[lease].outstanding())));
         let silent = self.unclaimed(bucket).filter(|(group, _)| !self.is_active(*group));
         idle.map(i128::from).sum::<i128>() - silent.map(|(_, amount)| i128::from(amount)).sum::<i128>()
     }
@@ -241,7 +241,7 @@ impl QuotaState {
         self.groups()
             .keys()
             .filter(|id| self.is_active(**id))
-            .filter_map(|id| self.lease_of(*id, bucket))
+            .filter_map(|id| self.accounts.lease_of(*id, bucket))
             .collect()
     }
 }

@@ -31,11 +31,11 @@ use super::messages::{Notice, NoticeKind, Notices};
 use super::{MAX_REGIONS, SKEW_MS};
 use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, LeaseIndex};
 use crate::quota_state::command::{NodeId, SessionId};
 use crate::quota_state::limits::MAX_NAME_BYTES;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::session::SessionStatus;
-use crate::quota_state::slab::{BucketIndex, LeaseIndex};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
@@ -139,8 +139,8 @@ impl Group {
 impl QuotaState {
     /// Whether a group was abandoned or has closed. False for a group that is newer than this replica.
     pub fn is_group_ended(&self, group: SessionId) -> bool {
-        // `next_session` holds the highest session ID that was issued so far.
-        group.0 <= self.next_session && self.live_group(group).is_err()
+        // `last_session_id` holds the highest session ID that was issued so far.
+        group.0 <= self.last_session_id && self.live_group(group).is_err()
     }
 
     /// Creates a group for a region. Does nothing if the region has a live one.
@@ -196,7 +196,7 @@ impl QuotaState {
             session.status = SessionStatus::Superseded;
         }
         // The empty leases remain, to record that the advances of their buckets were claimed.
-        for lease in self.leases_of(id).collect::<Vec<_>>() {
+        for lease in self.accounts.leases_of(id).collect::<Vec<_>>() {
             self.count_as_spent(lease);
         }
         Ok(())
@@ -213,8 +213,12 @@ impl QuotaState {
         }
         self.remove_group(id);
         // The freed advances may be enough for requests that were denied.
-        let leased =
-            self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(bucket_index, _)| bucket_index);
+        let leased = self
+            .accounts
+            .buckets
+            .iter()
+            .filter(|(_, bucket)| bucket.leases > 0)
+            .map(|(bucket_index, _)| bucket_index);
         for bucket_index in leased.collect::<Vec<_>>() {
             self.notify_denied(bucket_index, notifications);
         }
@@ -232,8 +236,8 @@ impl QuotaState {
             return Ok(());
         }
         for restored in forfeits {
-            let bucket = self.find(&restored.bucket, restored.start);
-            if let Some(lease) = bucket.and_then(|bucket_index| self.lease_of(id, bucket_index)) {
+            let bucket = self.accounts.find(&restored.bucket, restored.start);
+            if let Some(lease) = bucket.and_then(|bucket_index| self.accounts.lease_of(id, bucket_index)) {
                 self.restore_lease(lease, restored.forfeit);
             }
         }
@@ -264,9 +268,10 @@ impl QuotaState {
 
         // `abandon_group` left empty leases to mark the claimed buckets. End those whose advance was just freed.
         if advances.len() < count_before {
-            let is_freed =
-                |lease: &LeaseIndex| !advances.contains_key(&self.buckets[self.leases[*lease].bucket].budget);
-            for lease in self.leases_of(id).filter(is_freed).collect::<Vec<_>>() {
+            let is_freed = |lease: &LeaseIndex| {
+                !advances.contains_key(&self.accounts[self.accounts[*lease].bucket].budget)
+            };
+            for lease in self.accounts.leases_of(id).filter(is_freed).collect::<Vec<_>>() {
                 self.end_lease(lease);
             }
             self.invalidate_advances();
@@ -276,7 +281,7 @@ impl QuotaState {
 
     /// Whether a lost group, whose grant permit ended at `until`, could have spent from the budget's current window.
     fn may_have_spent(&self, budget: BudgetId, until: Timestamp) -> bool {
-        let Some(entry) = self.budgets.get(&budget) else { return false };
+        let Some(entry) = self.accounts.budgets.get(&budget) else { return false };
         let window = &entry.budget.window;
         // A rolling bucket refills, so what the group spent there no longer matters.
         if entry.deleted || matches!(window, Window::Rolling(_)) {
@@ -313,12 +318,5 @@ impl QuotaState {
 
     fn group_mut(&mut self, id: SessionId) -> &mut Group {
         self.regions.groups.get_mut(&id).expect("callers check that the group exists")
-    }
-
-    /// The index of a group's lease on a bucket. A group has at most one lease per bucket.
-    fn lease_of(&self, group: SessionId, bucket: BucketIndex) -> Option<LeaseIndex> {
-        self.bucket_leases(&self.buckets[bucket])
-            .find(|(_, lease)| lease.session == group)
-            .map(|(lease, _)| lease)
     }
 }

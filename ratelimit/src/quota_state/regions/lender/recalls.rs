@@ -7,18 +7,16 @@
 //! `id` is a group's session, and `slot` is the index of a bucket. A group is *active* unless it has stopped reporting.
 
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, Recall};
 use crate::quota_state::command::SessionId;
-use crate::quota_state::grant::RECALL_RETRY_MS;
-use crate::quota_state::lease::Recall;
 use crate::quota_state::regions::messages::{NoticeKind, Urgency};
-use crate::quota_state::slab::BucketIndex;
 
 impl QuotaState {
     /// Recalls from groups if leases and advances together exceed the bucket's balance.
     pub(in crate::quota_state) fn recall_owed(&mut self, bucket: BucketIndex) {
         let advanced = || self.unclaimed(bucket).map(|(_, amount)| i128::from(amount)).sum();
         // The bucket may have just closed. Its free amount already excludes the leases, but not the advances.
-        if self.buckets.get(bucket).is_some() && self.free(bucket) < advanced() {
+        if self.accounts.buckets.get(bucket).is_some() && self.accounts.free(bucket) < advanced() {
             self.recall_groups(bucket, None, Urgency::Owed);
         }
     }
@@ -31,7 +29,7 @@ impl QuotaState {
         urgency: Urgency,
     ) {
         let now = self.now;
-        if self.buckets[bucket].window.end <= now {
+        if self.accounts[bucket].window.end <= now {
             return;
         }
         // A group that has not claimed its advance has no lease to record the recall on. `recalled` records it instead,
@@ -45,12 +43,8 @@ impl QuotaState {
             if self.shares.is_share(lease_index) && urgency != Urgency::Owed {
                 continue; // A share is resized instead.
             }
-            let lease = &mut self.leases[lease_index];
-            let is_due = match lease.recall {
-                Recall::No => true,
-                Recall::Needless => false,
-                Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
-            };
+            let lease = &mut self.accounts[lease_index];
+            let is_due = lease.is_recall_due(now);
             let id = lease.session;
             if (is_due || urgency == Urgency::Owed) && lease.outstanding() > 0 && Some(id) != except {
                 // A recall that only rebalances is not recorded, so it does not delay a later one for a waiting
@@ -67,8 +61,8 @@ impl QuotaState {
     pub(super) fn send_recall(&mut self, id: SessionId, bucket_index: BucketIndex, urgency: Urgency) {
         let reserved = self.reserve_left(bucket_index, &self.groups()[&id].region);
         let keep = if urgency == Urgency::Owed { 0 } else { reserved };
-        let bucket = self.buckets[bucket_index].name();
-        let window = self.buckets[bucket_index].window;
+        let bucket = self.accounts[bucket_index].name();
+        let window = self.accounts[bucket_index].window;
         self.group_mut(id).push_notice(NoticeKind::Recall { bucket, window, urgency, keep });
     }
 }

@@ -13,13 +13,12 @@ use std::collections::BTreeSet;
 use super::Phase;
 use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{LeaseIndex, Recall};
 use crate::quota_state::command::{NodeId, SessionId};
-use crate::quota_state::lease::Recall;
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::regions::messages::{BucketDelta, BucketRequest, NoticeKind, Report};
 use crate::quota_state::session::SessionStatus;
 use crate::quota_state::shares::ShareDemand;
-use crate::quota_state::slab::LeaseIndex;
 use crate::unit::MAX_AMOUNT;
 
 impl QuotaState {
@@ -65,7 +64,7 @@ impl QuotaState {
         }
         if was_silent {
             // The group missed any limits that were lowered while it was unresponsive.
-            for bucket in self.buckets.indexes() {
+            for bucket in self.accounts.buckets.indexes() {
                 self.recall_owed(bucket);
             }
         }
@@ -110,7 +109,7 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Option<BudgetId> {
         let lease = self.claim_lease(id, delta)?;
-        let bucket = self.leases[lease].bucket;
+        let bucket = self.accounts[lease].bucket;
         self.apply_delta_amounts(lease, delta);
         let lent = self.group_mut(id).leases.entry(lease).or_default();
         lent.idle = delta.idle;
@@ -140,8 +139,8 @@ impl QuotaState {
     /// The lease that a delta refers to. A claim opens the lease, and the bucket too if necessary. It does so even at
     /// the max number of open buckets, because the group may already have spent the advance.
     fn claim_lease(&mut self, id: SessionId, delta: &BucketDelta) -> Option<LeaseIndex> {
-        let open = self.find(&delta.bucket, delta.window.start);
-        let known = open.and_then(|bucket| self.lease_of(id, bucket));
+        let open = self.accounts.find(&delta.bucket, delta.window.start);
+        let known = open.and_then(|bucket| self.accounts.lease_of(id, bucket));
         let needs_new_lease = known.is_none() && delta.claim.is_some();
         if !needs_new_lease {
             return known;
@@ -151,43 +150,39 @@ impl QuotaState {
         let window = span.filter(|span| span.start == delta.window.start).unwrap_or(delta.window);
         let bucket = open.or_else(|| self.open_bucket(&delta.bucket, window))?;
         self.group_mut(id).recalled.remove(&bucket);
-        self.open_lease(bucket, id).ok()
+        self.accounts.open_lease(bucket, id).ok()
     }
 
     /// Books what a group has claimed, refilled, spent and returned on its lease.
     fn apply_delta_amounts(&mut self, lease: LeaseIndex, delta: &BucketDelta) {
-        let bucket_index = self.leases[lease].bucket;
+        let bucket_index = self.accounts[lease].bucket;
         self.refill(bucket_index);
-        let bucket = &mut self.buckets[bucket_index];
-        // `supply.total` is all that a rolling bucket has ever been filled with. The group's refills add to it.
-        if let Some(supply) = &mut bucket.supply {
-            supply.total = supply.total.saturating_add(delta.refilled);
-        }
+        self.accounts.add_supply(bucket_index, delta.refilled);
+        let bucket = &self.accounts[bucket_index];
         // The group has already taken its advance and its refills, so they are granted whatever is free.
         let taken = bucket.grantable(i128::from(delta.claim.unwrap_or(0)) + i128::from(delta.refilled));
-        self.add_grant(lease, taken.min(MAX_AMOUNT.saturating_sub(self.leases[lease].granted)));
+        self.accounts.add_grant(lease, taken.min(MAX_AMOUNT.saturating_sub(self.accounts[lease].granted())));
 
-        let settled = delta.settled.min(self.leases[lease].outstanding());
+        let settled = delta.settled.min(self.accounts[lease].outstanding());
         self.spend(lease, settled);
         if delta.forfeited > 0 {
-            *self.forfeited.entry(bucket_index).or_default() += delta.forfeited.min(settled);
+            self.accounts.mark_forfeited(bucket_index, delta.forfeited.min(settled));
         }
-        self.give_back(lease, delta.returned.min(self.leases[lease].outstanding()));
+        self.accounts.give_back(lease, delta.returned.min(self.accounts[lease].outstanding()));
         if delta.overrun > 0 {
             self.record_overrun(lease, delta.overrun);
         }
         self.cover_overrun(lease);
 
-        if self.free(bucket_index) < 0 {
-            // The bucket can be overdrawn after a recovery that lost log entries. The invariant checks accept a
-            // negative free amount only if a cause such as `overran` is recorded.
-            self.budgets.entry(delta.bucket.budget).and_modify(|entry| entry.overran = true);
+        if self.accounts.free(bucket_index) < 0 {
+            // The bucket can be overdrawn after a recovery that lost log entries.
+            self.accounts.allow_overdraft(bucket_index);
         }
         // A recall is answered once the group has returned something, or has nothing to return.
-        if let Recall::Requested(at) = self.leases[lease].recall
+        if let Recall::Requested(at) = self.accounts[lease].recall
             && (delta.returned > 0 || delta.idle == 0)
         {
-            self.leases[lease].recall = Recall::Acknowledged(at);
+            self.accounts[lease].recall = Recall::Acknowledged(at);
         }
     }
 }

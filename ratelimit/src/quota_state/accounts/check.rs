@@ -1,26 +1,20 @@
-//! Checks the quota state's invariants. Tests and the simulator check them after every command. Debug builds do so
-//! while the quota state is small.
-//!
-//! A *slot* is the index of a bucket or a lease. A lease's *outstanding* amount is neither spent nor returned.
-//! *Overrun* is spend beyond a lease, and is *covered* as far as the bucket could pay for it. A *forfeit* is the
-//! balance of a lost session's lease, which counts as spent.
+//! Checks the accounts' invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::QuotaState;
+use super::Accounts;
 use super::bucket::Bucket;
 use super::index::BucketLookup;
 use super::slab::BucketIndex;
-use crate::budget::{BudgetId, Enforcement};
-use crate::unit::Amount;
+use crate::budget::Enforcement;
 
 /// A violated invariant. This is a bug in the quota state, never the fault of an operator or a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub String);
 
-impl QuotaState {
+impl Accounts {
     /// Checks every bucket, lease and sum.
-    pub fn check(&self) -> Result<(), Violation> {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
         let mut buckets_per_budget: BTreeMap<_, u32> = BTreeMap::new();
         let mut leases = 0;
         for (bucket_index, bucket) in self.buckets.iter() {
@@ -39,13 +33,6 @@ impl QuotaState {
         if let Some(bucket_index) = indebted.find(|bucket_index| self.buckets.get(**bucket_index).is_none()) {
             return Err(Violation(format!("debt recorded for missing bucket {bucket_index}")));
         }
-        for (bucket_index, top_ups) in &self.top_ups {
-            if self.buckets.get(*bucket_index).is_none() || top_ups.total() <= 0 {
-                return Err(Violation(format!(
-                    "bucket {bucket_index} is missing or has no top-ups: {top_ups:?}"
-                )));
-            }
-        }
         for (bucket_index, forfeited) in &self.forfeited {
             let spent = self.buckets.get(*bucket_index).map_or(0, |bucket| bucket.spent);
             if *forfeited > spent {
@@ -57,12 +44,12 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Checks that each lease is indexed under its session, and that the session exists.
+    /// Checks that each lease is indexed under its session.
     fn check_session_leases(&self) -> Result<(), Violation> {
         for (lease_index, lease) in self.leases.iter() {
             let is_indexed =
                 self.session_leases.get(&lease.session).is_some_and(|leases| leases.contains(&lease_index));
-            if !self.sessions.contains_key(&lease.session) || !is_indexed {
+            if !is_indexed {
                 return Err(Violation(format!("lease {lease_index} is missing from its session: {lease:?}")));
             }
         }
@@ -83,7 +70,7 @@ impl QuotaState {
         let mut outstanding = 0;
         let mut count = 0_usize;
         let mut denied = 0;
-        for (lease_index, lease) in self.bucket_leases(bucket) {
+        for (lease_index, lease) in self.bucket_leases(bucket_index) {
             let used_up = lease.settled.checked_add(lease.returned);
             let exceeds_grant = used_up.is_none_or(|used_up| used_up > lease.granted);
             if exceeds_grant || lease.covered > lease.overrun {
@@ -133,29 +120,9 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Runs all checks if the quota state is small. Debug builds call this after each command.
-    pub(super) fn check_if_small(&self) -> Result<(), Violation> {
-        // The checks visit every bucket and lease, which is too slow for a large quota state.
-        const MAX_CHECKED: usize = 64;
-        if self.buckets.len().max(self.leases.len()) <= MAX_CHECKED { self.check() } else { Ok(()) }
-    }
-
-    /// Total spend of a budget over all buckets and windows, including forfeits.
-    pub fn total_spent(&self, budget: BudgetId) -> Amount {
-        let mut total: Amount = 0;
-        for (_, bucket) in self.buckets.iter() {
-            if bucket.budget == budget {
-                total = total.saturating_add(bucket.spent);
-            }
-        }
-        if let Some(entry) = self.budgets.get(&budget) {
-            // Recent closed windows are kept one by one, and `earlier` is the sum of all older ones.
-            for closed in entry.closed.values() {
-                total = total.saturating_add(closed.spent);
-            }
-            total = total.saturating_add(entry.earlier.spent);
-        }
-        total
+    /// Whether checking is cheap enough to follow each command.
+    pub(crate) fn is_small(&self) -> bool {
+        self.buckets.len().max(self.leases.len()) <= 64
     }
 }
 

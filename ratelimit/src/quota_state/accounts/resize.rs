@@ -12,41 +12,24 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::QuotaState;
+use super::Accounts;
 use super::bucket::base_capacity;
 use super::slab::BucketIndex;
 use crate::budget::Budget;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
-/// What a change of capacity does to a rolling bucket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Resizing {
-    /// The bucket keeps its spend.
-    #[default]
-    KeepsSpend,
-    /// The bucket keeps its unspent amount, unless its override changes. This is the effect up to data format 7, which
-    /// every member must reproduce for the log entries that released versions apply too.
-    KeepsContent,
-}
-
 /// Spend beyond a bucket's lowered capacity. It falls steadily from `amount` at `since` to 0 at `until`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Excess {
+pub(crate) struct Excess {
     amount: Amount,
     since: Timestamp,
     until: Timestamp,
 }
 
-impl QuotaState {
-    /// Sets how buckets are resized, which depends on the cluster's data format. Snapshots do not store it.
-    pub const fn set_resizing(&mut self, resizing: Resizing) {
-        self.resizing = resizing;
-    }
-
+impl Accounts {
     /// Adapts a bucket that is refilled up to now to its new rule. `old` is the rule that it had.
-    pub(super) fn resize(&mut self, bucket_index: BucketIndex, old: &Budget) {
-        let now = self.now;
+    pub(crate) fn resize(&mut self, bucket_index: BucketIndex, old: &Budget, now: Timestamp) {
         let bucket = &mut self.buckets[bucket_index];
         if bucket.supply.is_none() {
             return; // Only a rolling bucket has a capacity.
@@ -84,7 +67,7 @@ impl QuotaState {
 
 impl Excess {
     /// Moves its times back by `by_ms`.
-    pub(super) const fn rewind(&mut self, by_ms: u64) {
+    pub(crate) const fn rewind(&mut self, by_ms: u64) {
         self.since = self.since.minus(by_ms);
         self.until = self.until.minus(by_ms);
     }

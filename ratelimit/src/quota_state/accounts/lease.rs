@@ -5,23 +5,26 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::command::SessionId;
 use super::slab::{BucketIndex, LeaseIndex, Slab};
+use crate::quota_state::command::SessionId;
 use crate::time::Timestamp;
 use crate::unit::Amount;
+
+/// Interval between recalls of a lease whose holder kept its balance or did not respond.
+pub(crate) const RECALL_RETRY_MS: u64 = 500;
 
 /// The quota state's record of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) bucket: BucketIndex,
     pub(crate) session: SessionId,
-    pub(crate) granted: Amount,
-    pub(crate) settled: Amount,
+    pub(super) granted: Amount,
+    pub(super) settled: Amount,
     /// Spend beyond the lease.
-    pub(crate) overrun: Amount,
+    pub(super) overrun: Amount,
     /// The part of `overrun` that the bucket was able to pay for.
-    pub(crate) covered: Amount,
-    pub(crate) returned: Amount,
+    pub(super) covered: Amount,
+    pub(super) returned: Amount,
     /// The last denied need, or 0. The holder is notified when this much becomes available.
     pub(crate) denied_need: Amount,
     pub(crate) recall: Recall,
@@ -39,11 +42,11 @@ pub(crate) enum Recall {
     /// The holder has replied, and needs what it kept.
     Acknowledged(Timestamp),
     /// The lease is exact, so its holder returns unasked what it does not use. Since data format 9.
-    Needless,
+    Exact,
 }
 
 impl Lease {
-    pub(crate) const fn new(bucket: BucketIndex, session: SessionId, next: LeaseIndex) -> Self {
+    pub(super) const fn new(bucket: BucketIndex, session: SessionId, next: LeaseIndex) -> Self {
         Self {
             bucket,
             session,
@@ -58,6 +61,43 @@ impl Lease {
         }
     }
 
+    pub(crate) const fn granted(&self) -> Amount {
+        self.granted
+    }
+
+    pub(crate) const fn settled(&self) -> Amount {
+        self.settled
+    }
+
+    pub(crate) const fn overrun(&self) -> Amount {
+        self.overrun
+    }
+
+    pub(crate) const fn covered(&self) -> Amount {
+        self.covered
+    }
+
+    pub(crate) const fn returned(&self) -> Amount {
+        self.returned
+    }
+
+    pub(crate) const fn is_exact(&self) -> bool {
+        matches!(self.recall, Recall::Exact)
+    }
+
+    pub(crate) const fn mark_exact(&mut self) {
+        self.recall = Recall::Exact;
+    }
+
+    /// Whether the holder may be recalled. It may not have received the last recall.
+    pub(crate) const fn is_recall_due(&self, now: Timestamp) -> bool {
+        match self.recall {
+            Recall::No => true,
+            Recall::Exact => false,
+            Recall::Requested(at) | Recall::Acknowledged(at) => now.since(at) >= RECALL_RETRY_MS,
+        }
+    }
+
     /// The amount that the holder may still spend, as far as the quota state knows.
     pub(crate) const fn outstanding(&self) -> Amount {
         self.granted - self.settled - self.returned
@@ -65,7 +105,7 @@ impl Lease {
 
     /// The most that a recall could bring: the outstanding amount, or 0 for an exact lease.
     pub(crate) const fn returnable(&self) -> Amount {
-        if matches!(self.recall, Recall::Needless) { 0 } else { self.outstanding() }
+        if self.is_exact() { 0 } else { self.outstanding() }
     }
 }
 

@@ -27,17 +27,17 @@ pub(crate) struct Bucket {
     pub(crate) window: Span,
     /// When to check next whether the bucket can be closed: at its window's end, when a rolling bucket is full again,
     /// or after an idle timeout. `Timestamp::NEVER` if no check is scheduled.
-    pub(crate) due: Timestamp,
-    pub(crate) spent: Amount,
+    pub(super) due: Timestamp,
+    pub(super) spent: Amount,
     /// The amount that is leased and neither spent nor returned yet.
-    pub(crate) outstanding: Amount,
+    pub(super) outstanding: Amount,
     /// Operators' credits, minus their debits and any debt that was carried over from an earlier window.
-    pub(crate) adjusted: i64,
+    pub(super) adjusted: i64,
     /// The allowed total, where it is not simply the limit: all refills of a rolling window, or in a regional quota
     /// state, what the global quota state has lent.
-    pub(crate) supply: Option<Box<Supply>>,
+    pub(super) supply: Option<Box<Supply>>,
     /// The first lease in the bucket's linked list, or `LeaseIndex::NONE`.
-    pub(crate) first_lease: LeaseIndex,
+    pub(super) first_lease: LeaseIndex,
     /// The number of leases in that list.
     pub(crate) leases: u32,
     /// The number of leases whose last request was denied.
@@ -46,11 +46,17 @@ pub(crate) struct Bucket {
 
 /// A bucket's refills since it was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Supply {
+pub(super) struct Supply {
     /// The initial amount plus all refills.
-    pub(crate) total: Amount,
+    pub(super) total: Amount,
     /// Where the next refill continues: the time of the last one, and the fraction of a unit that it left over.
-    pub(crate) progress: rolling::RefillProgress,
+    pub(super) progress: rolling::RefillProgress,
+}
+
+impl Supply {
+    pub(super) const fn new(total: Amount, now: Timestamp) -> Self {
+        Self { total, progress: rolling::RefillProgress { upto: now, remainder: 0 } }
+    }
 }
 
 /// The parts of a rolling bucket that regional groups and nodes refill by themselves. The leader leaves these parts out
@@ -64,12 +70,9 @@ pub(crate) struct RefilledElsewhere {
 }
 
 impl Bucket {
-    pub(crate) fn new(budget: BudgetId, rule: &Budget, key: Key, window: Span, now: Timestamp) -> Self {
+    pub(super) fn new(budget: BudgetId, rule: &Budget, key: Key, window: Span, now: Timestamp) -> Self {
         let supply = match &rule.window {
-            Window::Rolling(rolling) => Some(Box::new(Supply {
-                total: rolling.burst,
-                progress: rolling::RefillProgress { upto: now, remainder: 0 },
-            })),
+            Window::Rolling(rolling) => Some(Box::new(Supply::new(rolling.burst, now))),
             Window::Fixed(_) | Window::Lifetime => None,
         };
         Self {
@@ -85,6 +88,40 @@ impl Bucket {
             leases: 0,
             denied: 0,
         }
+    }
+
+    pub(crate) const fn spent(&self) -> Amount {
+        self.spent
+    }
+
+    pub(crate) const fn outstanding(&self) -> Amount {
+        self.outstanding
+    }
+
+    pub(crate) const fn adjusted(&self) -> i64 {
+        self.adjusted
+    }
+
+    pub(crate) const fn first_lease(&self) -> LeaseIndex {
+        self.first_lease
+    }
+
+    pub(crate) const fn due(&self) -> Timestamp {
+        self.due
+    }
+
+    /// How far the bucket is refilled. `None` if it allows only its limit.
+    pub(crate) fn progress(&self) -> Option<&rolling::RefillProgress> {
+        self.supply.as_ref().map(|supply| &supply.progress)
+    }
+
+    pub(crate) fn progress_mut(&mut self) -> Option<&mut rolling::RefillProgress> {
+        self.supply.as_mut().map(|supply| &mut supply.progress)
+    }
+
+    /// Whether the allowed total is refilled or borrowed, instead of being the limit.
+    pub(crate) const fn has_supply(&self) -> bool {
+        self.supply.is_some()
     }
 
     /// The total that may be spent or leased.
