@@ -6,7 +6,7 @@
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{
-    GroupState, NodeFacts, NodeState, Notices, Phase, RegionCommand, VOTERS,
+    Borrower, NodeFacts, NodeState, Notices, Phase, RegionCommand, VOTERS,
 };
 
 use super::World;
@@ -151,12 +151,12 @@ impl World {
         let Log { quota_state, voters, .. } = &self.logs[&id];
         // `None` if the global quota state expects no more rows from this group.
         let ended = self.global().ended_group(id);
-        let rows = match (ended, quota_state.group_state()) {
+        let rows = match (ended, quota_state.borrower()) {
             (Some(ended), Some(group)) => group.unreported_rows(ended.reports).unwrap_or_default(),
             _ => Vec::new(),
         };
         let survivor = voters.iter().map(|voter| &self.nodes[*voter]).find(|voter| voter.is_up());
-        let has_closed = quota_state.group_state().is_some_and(GroupState::has_closed);
+        let has_closed = quota_state.borrower().is_some_and(Borrower::has_closed);
 
         match survivor {
             Some(&Node { id: by, .. }) if ended.is_some() => {
@@ -203,7 +203,7 @@ impl World {
         let now_ms = self.now_ms;
         let Some(now) = self.leader_time(id) else { return };
         let Log { quota_state, relay, .. } = &self.logs[&id];
-        let group = quota_state.group_state().expect("a group's quota state is regional");
+        let group = quota_state.borrower().expect("a group's quota state is regional");
         let applied = group.notices_applied;
         let is_overdue = now_ms >= relay.notices_sent_ms + RESEND_MS;
         // Normally, continue after the notices that were sent. If those went unanswered, start again after the last one
@@ -231,7 +231,7 @@ impl World {
     fn forward_report(&mut self, id: LogId) {
         let now_ms = self.now_ms;
         let log = &self.logs[&id];
-        let group = log.quota_state.group_state().expect("a group's quota state is regional");
+        let group = log.quota_state.borrower().expect("a group's quota state is regional");
         let Some(report) = &group.report else { return };
         let is_new = report.sequence > log.relay.report_sequence;
         let is_overdue = now_ms >= log.relay.report_sent_ms + RESEND_MS;

@@ -63,7 +63,7 @@ impl World {
         let log = self.log_mut(id);
         // A regional group may renew leases only for a limited time after it last heard from the global quota state.
         // After that, it drops batches without a response.
-        if log.quota_state.group_state().is_some_and(|group| group.is_grant_permit_expired(now)) {
+        if log.quota_state.borrower().is_some_and(|group| group.is_grant_permit_expired(now)) {
             return;
         }
         let is_first = log.inbox.is_empty();

@@ -204,7 +204,7 @@ impl QuotaState {
     /// Refills a rolling bucket up to now. Call this before recording spend, because a bucket that was full
     /// gained nothing in the meantime.
     pub(super) fn refill(&mut self, bucket: BucketIndex) {
-        if self.group_state().is_some() {
+        if self.is_regional() {
             return self.refill_borrowed(bucket); // A regional group refills by its own rules.
         }
         self.refill_until(bucket, self.now);

@@ -40,17 +40,18 @@ impl QuotaState {
     /// Removes a lease from every table that refers to it, and closes its bucket if that is over.
     fn remove_lease(&mut self, index: LeaseIndex) {
         let Some(lease) = self.accounts.remove_lease(index) else { return };
-        self.regions.forget_lease(lease.session, index);
+        if let Some(lender) = self.role.as_lender_mut() {
+            lender.forget_lease(lease.session, index);
+        }
         self.shares.forget_lease(index);
         self.forfeits.forget_lease(lease.session, index);
-        self.forget_lease_demand(lease.session, index);
         self.close_if_over(lease.bucket);
     }
 
     /// Closes a bucket without leases if it is over: its window has ended, its budget is deleted, or it is equivalent
     /// to a new bucket. If the bucket will be over later, this schedules a check for that time.
     pub(super) fn close_if_over(&mut self, bucket_index: BucketIndex) {
-        if self.group_state().is_some() {
+        if self.is_regional() {
             // A regional group closes the bucket in its next report to the global quota state.
             self.mark_changed(bucket_index);
             return;
@@ -99,7 +100,10 @@ impl QuotaState {
     pub(super) fn close(&mut self, bucket: BucketIndex) {
         let debt = self.accounts.debt(bucket);
         self.top_ups.remove(&bucket);
-        self.regions.forget_bucket(bucket);
+        if let Some(lender) = self.role.as_lender_mut() {
+            lender.forget_bucket(bucket);
+        }
+        self.reserves.forget_bucket(bucket);
         self.shares.forget_bucket(bucket);
         let Some((name, totals)) = self.accounts.remove_bucket(bucket) else { return };
         self.timeline.record_closed(name.clone(), totals);

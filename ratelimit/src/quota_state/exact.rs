@@ -31,7 +31,7 @@ impl QuotaState {
         let bucket = self.accounts[lease].bucket;
         // The grant is an ordinary one in a regional group, and if the lease still has a balance from an ordinary
         // grant.
-        let can_be_exact = self.group_state().is_none() && self.accounts[lease].returnable() == 0;
+        let can_be_exact = !self.is_regional() && self.accounts[lease].returnable() == 0;
         let mut state = self.grant(lease, request, notifications);
         if !can_be_exact {
             return state;

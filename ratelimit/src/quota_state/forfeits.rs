@@ -94,7 +94,7 @@ impl QuotaState {
     fn can_write_off(&self, id: SessionId) -> bool {
         let Some(session) = self.sessions.get(&id) else { return false };
         let is_silent = matches!(session.status, SessionStatus::Fenced | SessionStatus::Superseded);
-        is_silent && !self.regions.is_group(id) && !self.forfeits.written_off.contains_key(&id)
+        is_silent && !self.is_group(id) && !self.forfeits.written_off.contains_key(&id)
     }
 
     /// Forfeits the leases of an absent node, in a way that its return undoes.
@@ -123,7 +123,7 @@ impl QuotaState {
 
     /// In a regional quota state, has the next report include the lease's bucket.
     fn report_to_global(&mut self, lease: LeaseIndex) {
-        if self.group_state().is_some() {
+        if self.is_regional() {
             self.mark_changed(self.accounts[lease].bucket);
         }
     }
@@ -134,7 +134,7 @@ impl QuotaState {
         for (lease, amount) in write_off.leases {
             let forfeit = Forfeit { amount, at: write_off.at };
             // A regional group must also undo the forfeit that it has reported. If it cannot, the forfeit stays.
-            let is_regional = self.group_state().is_some();
+            let is_regional = self.is_regional();
             if is_regional && !self.unreport_forfeit(self.accounts[lease].bucket, forfeit) {
                 continue;
             }

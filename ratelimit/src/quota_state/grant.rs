@@ -7,7 +7,7 @@
 //! - An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`).
 //! - To *refill* is to refill a rolling bucket. A *slot* is the index of a lease or of a bucket.
 //!
-//! `group_state` is set only in the quota state of a regional group.
+//! `borrower` is set only in the quota state of a regional group.
 
 use super::QuotaState;
 use super::accounts::{BucketIndex, Lease, LeaseIndex, Recall};
@@ -125,7 +125,7 @@ impl QuotaState {
     /// Whether so little of a bucket is unspent that holders should report their spend promptly.
     fn is_scarce(&self, bucket: BucketIndex) -> bool {
         // A group also counts what the global quota state could still lend it. If that is unknown, it assumes enough.
-        let elsewhere = if self.group_state().is_some() { self.global_remaining(bucket) } else { Some(0) };
+        let elsewhere = if self.is_regional() { self.global_remaining(bucket) } else { Some(0) };
         let Some(elsewhere) = elsewhere else { return false };
 
         let bucket = &self.accounts[bucket];
@@ -155,7 +155,7 @@ impl QuotaState {
         let mut holders = self.accounts[bucket].leases;
 
         self.refill(bucket);
-        if self.group_state().is_some() {
+        if self.is_regional() {
             self.mark_used(bucket);
             // A group counts every session as a holder, which makes grants smaller. The group has only a part of the
             // bucket, so it can less afford unused leases, and asking again within the region is cheap.
@@ -167,7 +167,7 @@ impl QuotaState {
         }
 
         let shortfall = self.shortfall(lease_index, request);
-        if self.group_state().is_some() {
+        if self.is_regional() {
             self.refuse_borrowed(bucket, request, shortfall)
         } else {
             self.refuse(bucket, request, shortfall)
@@ -279,20 +279,20 @@ impl QuotaState {
         let now = self.now;
         // Walk the bucket's linked list of leases.
         let mut next = self.accounts[bucket].first_lease();
-        while let Some(lease) = self.accounts.leases.get_mut(next) {
+        while let Some(lease) = self.accounts.leases.get(next) {
             let lease_index = next;
             next = lease.next;
             // Groups were recalled above, and shares are resized below.
             if !lease.is_recall_due(now)
                 || lease.outstanding() == 0
                 || Some(lease.session) == except
-                || self.regions.is_group(lease.session)
+                || self.is_group(lease.session)
                 || self.shares.is_share(lease_index)
             {
                 continue;
             }
-            lease.recall = Recall::Requested(now);
             let session = lease.session;
+            self.accounts[lease_index].recall = Recall::Requested(now);
             notifications.push(LeaseNotification {
                 session,
                 lease: self.accounts.lease_id(lease_index),
@@ -308,7 +308,7 @@ impl QuotaState {
         if self.accounts.buckets.get(bucket).is_none() {
             return;
         }
-        if self.group_state().is_some() {
+        if self.is_regional() {
             self.mark_changed(bucket);
         }
         self.serve_groups(bucket);

@@ -140,7 +140,7 @@ impl QuotaState {
         | JobCommand::Update { id, task: text }
         | JobCommand::Settle { id, receipt: (text, _), .. }) = command;
         // Only the leader's quota state keeps jobs. That of a regional group does not.
-        if self.group_state().is_some() {
+        if self.is_regional() {
             return Err(Rejected::invalid("command", "a command for a regional ledger"));
         }
         if text.len() > MAX_TASK_BYTES {

@@ -37,11 +37,9 @@ pub mod outcome;
 mod reconcile;
 pub mod regions;
 mod rewind;
+mod role;
 pub mod rows;
 mod session;
-mod share_allocation;
-mod share_refill;
-mod share_sizes;
 mod shared_session;
 mod shares;
 mod slots;
@@ -60,7 +58,8 @@ use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
 use self::forfeits::Forfeits;
 use self::jobs::Jobs;
 use self::outcome::{Applied, LeaseNotification, Outcome};
-use self::regions::{EndedGroup, Exemptions, GroupDemand, Regions, Rules};
+use self::regions::{Reserves, Rules};
+use self::role::Role;
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::shares::Shares;
@@ -103,18 +102,13 @@ pub struct QuotaState {
     incarnations: BTreeMap<NodeId, u64>,
     rows: Rows,
     adjustments: VecDeque<AppliedAdjustment>,
-    regions: Regions,
+    role: Role,
+    reserves: Reserves,
     /// The settings of regional quota, which are set once the cluster has data format 4. Until then, commands have the
     /// effects that they have in format 3, because released versions apply the same log.
     rules: Option<Rules>,
-    /// The recent spend of each regional group.
-    demand: BTreeMap<SessionId, GroupDemand>,
-    /// Groups that ended while nodes may still have unreported rows for them.
-    ended_groups: BTreeMap<SessionId, EndedGroup>,
     shares: Shares,
     jobs: Jobs,
-    /// The buckets of which regional groups take no advance.
-    exemptions: Exemptions,
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
 }
@@ -218,7 +212,7 @@ impl QuotaState {
     fn record_row(&mut self, key: &RowKey, row: &Row) {
         let now = self.now.hour();
         // A regional group keeps no rows of its own. It passes them on to the leader.
-        if self.group_state().is_some() {
+        if self.is_regional() {
             self.queue_row(key, row);
         } else if key.hour > now {
             let key = RowKey { hour: now, ..key.clone() };

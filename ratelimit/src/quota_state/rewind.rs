@@ -70,7 +70,7 @@ impl QuotaState {
 
     fn validate_rewind(&self, to: Timestamp, calendars: &Calendars<'_>) -> Result<(), Rejected> {
         // A group has its own time, and holds advances for windows that would lie in the future.
-        if !self.groups().is_empty() || self.group_state().is_some() {
+        if !self.groups().is_empty() || self.is_regional() {
             return Err(Rejected::invalid("groups", "no regional groups"));
         }
         for (_, budget) in self.budgets() {

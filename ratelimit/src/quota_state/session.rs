@@ -15,7 +15,7 @@ use super::accounts::LeaseIndex;
 use super::command::{NodeId, SessionId};
 use super::limits::{MAX_NODES, MAX_SESSIONS};
 use super::outcome::{BatchResponse, Outcome, Rejected, UnfinishedSession};
-use super::regions::GroupState;
+use super::regions::Borrower;
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::window::Refill;
@@ -104,7 +104,7 @@ impl QuotaState {
             return Outcome::Rejected(Rejected::OldIncarnation { newest });
         }
         // This quota state belongs to a regional group that is shutting down, so it accepts no new sessions.
-        if self.group_state().is_some_and(GroupState::has_closed) {
+        if self.borrower().is_some_and(Borrower::has_closed) {
             return Outcome::Rejected(Rejected::UnknownSession);
         }
         if !self.ensure_session_capacity() {
@@ -248,7 +248,7 @@ impl QuotaState {
             // Regional groups keep their leases. So do nodes before data format 4, because older versions apply the
             // same log and must reach the same state.
             let has_format_4 = self.rules.is_some();
-            if has_format_4 && !self.regions.is_group(id) {
+            if has_format_4 && !self.is_group(id) {
                 self.forfeit_rolling(id);
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {

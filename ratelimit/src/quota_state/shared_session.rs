@@ -27,7 +27,7 @@ impl QuotaState {
     pub(super) fn shared_session_idle_ms(&self, bucket_index: BucketIndex) -> Option<u64> {
         let bucket = &self.accounts[bucket_index];
         let is_rolling = bucket.has_supply();
-        if !self.renews_shared_sessions || self.group_state().is_some() || is_rolling {
+        if !self.renews_shared_sessions || self.is_regional() || is_rolling {
             return None;
         }
         let budget = self.budget_by_id(bucket.budget)?;

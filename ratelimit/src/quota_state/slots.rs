@@ -47,9 +47,7 @@ impl QuotaState {
         self.accounts.leases_of(session).filter(move |lease| {
             let lease = &self.accounts[*lease];
             let budget = self.budget_by_id(self.accounts[lease.bucket].budget);
-            !self.regions.is_group(session)
-                && lease.outstanding() > 0
-                && budget.is_some_and(Budget::has_slots)
+            !self.is_group(session) && lease.outstanding() > 0 && budget.is_some_and(Budget::has_slots)
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Writes and restores the quota state as snapshot sections. Members with the same state write the same bytes, and a
 //! restored quota state is checked before use.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
@@ -8,7 +9,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::accounts::{Accounts, Violation};
-use super::command::NodeId;
+use super::command::{NodeId, SessionId};
+use super::regions::{Borrower, Group, Lender, Reserves};
+use super::role::Role;
 use super::{QuotaState, Timestamp};
 use crate::budget::BudgetId;
 use crate::overrides::Overrides;
@@ -60,6 +63,14 @@ struct Head {
     last_session_id: u32,
 }
 
+/// The section `REGIONS`, which has a part of each role.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct StoredRegions<'a> {
+    reserves: Cow<'a, Reserves>,
+    groups: Cow<'a, BTreeMap<SessionId, Group>>,
+    borrower: Option<Cow<'a, Borrower>>,
+}
+
 /// The reason that a snapshot cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreError {
@@ -96,13 +107,22 @@ impl QuotaStateRestorer {
     /// Checks and returns the quota state. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<QuotaState, Violation> {
         let Self { mut quota_state, values } = self;
-        quota_state.regions = read_value(&values, REGIONS)?;
+        let StoredRegions { reserves, groups, borrower } = read_value(&values, REGIONS)?;
+        let lender = Lender {
+            groups: groups.into_owned(),
+            demand: read_value(&values, DEMAND)?,
+            exemptions: read_value(&values, EXEMPTIONS)?,
+            ended_groups: read_value(&values, ENDED_GROUPS)?,
+        };
+        quota_state.role = match borrower {
+            None => Role::Lender(lender),
+            Some(borrower) if lender == Lender::new() => Role::Borrower(Box::new(borrower.into_owned())),
+            Some(_) => return Err(Violation("a regional quota state has groups of its own".to_owned())),
+        };
+        quota_state.reserves = reserves.into_owned();
         quota_state.rules = read_value(&values, RULES)?;
-        quota_state.demand = read_value(&values, DEMAND)?;
-        quota_state.ended_groups = read_value(&values, ENDED_GROUPS)?;
         quota_state.shares = read_value(&values, SHARES)?;
         quota_state.jobs = read_value(&values, JOBS)?;
-        quota_state.exemptions = read_value(&values, EXEMPTIONS)?;
         quota_state.accounts.excess = read_value(&values, EXCESS)?;
         quota_state.forfeits = read_value(&values, FORFEITS)?;
         quota_state.timeline = read_value(&values, TIMELINE)?;
@@ -125,7 +145,7 @@ impl QuotaStateRestorer {
 impl QuotaState {
     /// Writes every section. Their numbers are below [`SECTIONS`].
     pub fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
-        // Every field is named, so that a new one cannot be forgotten. Those with `_` are not stored in snapshots.
+        // Every field is named, so that a new one cannot be forgotten. Of those with `_`, only the role is stored.
         let Self {
             now,
             timeline,
@@ -144,15 +164,19 @@ impl QuotaState {
             incarnations,
             rows,
             adjustments,
-            regions,
+            role: _,
+            reserves,
             rules,
-            demand,
-            ended_groups,
             shares,
             jobs,
-            exemptions,
             node_regions: _,
         } = self;
+        let Lender { groups, demand, exemptions, ended_groups } = self.lender();
+        let regions = StoredRegions {
+            reserves: Cow::Borrowed(reserves),
+            groups: Cow::Borrowed(groups),
+            borrower: self.borrower().map(Cow::Borrowed),
+        };
         let Accounts { budgets, last_budget_id, excess, .. } = accounts;
         out.item(
             HEAD,
@@ -164,7 +188,7 @@ impl QuotaState {
         accounts.write_tables(out)?;
         write_section(out, ADJUSTMENTS, adjustments.iter())?;
         write_section(out, TOP_UPS, top_ups.iter())?;
-        write_value(out, REGIONS, regions)?;
+        write_value(out, REGIONS, &regions)?;
         write_value(out, RULES, rules)?;
         write_value(out, DEMAND, demand)?;
         write_value(out, ENDED_GROUPS, ended_groups)?;

@@ -46,7 +46,7 @@ impl QuotaState {
         has_idle_timeout
             && !bucket.has_supply()
             && self.now < bucket.window.end
-            && self.group_state().is_none()
+            && !self.is_regional()
             && !self.has_job(bucket_index, with_jobs)
     }
 

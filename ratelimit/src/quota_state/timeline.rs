@@ -128,7 +128,7 @@ impl QuotaState {
             return;
         }
         // A regional group needs no recovery, because it is replaced if its time is ahead.
-        if self.time_ahead == TimeAhead::Stops || self.group_state().is_some() {
+        if self.time_ahead == TimeAhead::Stops || self.is_regional() {
             self.now = self.now.max(stamp);
             return;
         }

@@ -65,7 +65,7 @@ impl World {
     fn relay(&mut self, region: &str) -> Result<String, String> {
         self.deliver_notices(region)?;
         let group = &self.groups[region];
-        let report = group.replica.quota_state.group_state().and_then(|state| state.report.clone());
+        let report = group.replica.quota_state.borrower().and_then(|state| state.report.clone());
         let Some(report) = report else { return Ok(format!("{region} has nothing to report")) };
         let sequence = report.sequence;
         if group.is_cut_off {
@@ -79,7 +79,7 @@ impl World {
     /// A group that is cut off gets an empty list, which lets it draft its report.
     fn deliver_notices(&mut self, region: &str) -> Result<(), String> {
         let group = &self.groups[region];
-        let applied = group.replica.quota_state.group_state().map_or(0, |state| state.notices_applied);
+        let applied = group.replica.quota_state.borrower().map_or(0, |state| state.notices_applied);
         let notices = if group.is_cut_off {
             Notices::none(applied)
         } else {

@@ -181,12 +181,12 @@ impl Cluster {
         if group.phase == Phase::Lost {
             return None;
         }
-        // `group` is the global quota state's record of the group, and `group_state` is the group's own.
+        // `group` is the global quota state's record of the group, and `borrower` is the group's own.
         // `group.reports` counts the reports that the global quota state has applied.
-        let group_state = self.regional.group_state()?;
+        let borrower = self.regional.borrower()?;
         match message {
             Message::Report => {
-                let report = group_state.report.as_ref()?;
+                let report = borrower.report.as_ref()?;
                 let is_applied = report.sequence <= group.reports;
                 if is_applied {
                     return None;
@@ -194,7 +194,7 @@ impl Cluster {
                 Some(RegionCommand::Report { group: GROUP, voters: Vec::new(), report: report.clone() })
             }
             Message::Notices => {
-                let batch = group.notices(group_state.notices_applied)?;
+                let batch = group.notices(borrower.notices_applied)?;
                 (!batch.notices.is_empty()).then_some(RegionCommand::ApplyNotices(batch))
             }
         }

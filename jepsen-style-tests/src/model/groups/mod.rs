@@ -93,19 +93,19 @@ pub enum GroupAction {
     RequestRoom(Role),
 }
 
-type GroupState = State<GroupWorld>;
+type Borrower = State<GroupWorld>;
 
 impl Model for GroupModel {
     type State = State<GroupWorld>;
     type Action = GroupAction;
 
-    fn init_states(&self) -> Vec<GroupState> {
+    fn init_states(&self) -> Vec<Borrower> {
         let cluster = Cluster::new(self.scope.start, self.bug);
         let counts = StepCounts::default();
         vec![State::new(GroupWorld { cluster, delayed: None, counts, stage: Stage::Running })]
     }
 
-    fn actions(&self, state: &GroupState, actions: &mut Vec<GroupAction>) {
+    fn actions(&self, state: &Borrower, actions: &mut Vec<GroupAction>) {
         let world = &state.world;
         match world.stage {
             Stage::Running => self.running_actions(world, actions),
@@ -117,7 +117,7 @@ impl Model for GroupModel {
         }
     }
 
-    fn next_state(&self, last: &GroupState, action: GroupAction) -> Option<GroupState> {
+    fn next_state(&self, last: &Borrower, action: GroupAction) -> Option<Borrower> {
         let mut world = GroupWorld::clone(&last.world);
         // A panic may leave the copy half changed, so record it on a fresh copy. A property then reports it.
         if catch_unwind(AssertUnwindSafe(|| self.step(&mut world, action))).is_err() {
@@ -128,22 +128,22 @@ impl Model for GroupModel {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(LIMITS_HOLD, |_, state: &GroupState| state.world.cluster.cannot_overspend()),
-            Property::always("both quota states' invariants hold", |_, state: &GroupState| {
+            Property::always(LIMITS_HOLD, |_, state: &Borrower| state.world.cluster.cannot_overspend()),
+            Property::always("both quota states' invariants hold", |_, state: &Borrower| {
                 state.world.stage != Stage::Panicked && state.world.cluster.invariants_hold()
             }),
-            Property::always("at rest, the global quota state has all spend", |_, state: &GroupState| {
+            Property::always("at rest, the global quota state has all spend", |_, state: &Borrower| {
                 state.world.stage != Stage::Healed || state.world.cluster.has_all_spend()
             }),
-            Property::always("at rest, a request that has room is granted", |_, state: &GroupState| {
+            Property::always("at rest, a request that has room is granted", |_, state: &Borrower| {
                 state.world.stage != Stage::Refused
             }),
             // A `sometimes` property must hold in at least one state. It shows that the scope is not trivial.
-            Property::sometimes("both nodes spend before the cluster heals", |_, state: &GroupState| {
+            Property::sometimes("both nodes spend before the cluster heals", |_, state: &Borrower| {
                 let GroupWorld { cluster, stage, .. } = &*state.world;
                 *stage == Stage::Running && Role::ALL.into_iter().all(|role| cluster.has_spent(role))
             }),
-            Property::sometimes("a full limit is spent in the end", |_, state: &GroupState| {
+            Property::sometimes("a full limit is spent in the end", |_, state: &Borrower| {
                 let GroupWorld { cluster, stage, .. } = &*state.world;
                 // A cluster whose group was given up never heals, so it cannot reach `Granted`.
                 cluster.is_exhausted() && (*stage == Stage::Granted || cluster.is_lost)

@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
-use tollgate_ratelimit::quota_state::regions::{Group, GroupState, Phase, RegionCommand, VOTERS};
+use tollgate_ratelimit::quota_state::regions::{Borrower, Group, Phase, RegionCommand, VOTERS};
 use tollgate_runtime::ticks::next_tick;
 
 use crate::claim::Claim;
@@ -179,7 +179,7 @@ impl Groups {
         let deadline = Instant::now() + ROWS_CONFIRM_TIMEOUT;
         for local_group in self.local_groups() {
             while local_group.consensus.is_leader()
-                && local_group.with_group_state(GroupState::unconfirmed_rows).is_some_and(|rows| rows > 0)
+                && local_group.with_borrower(Borrower::unconfirmed_rows).is_some_and(|rows| rows > 0)
                 && Instant::now() < deadline
             {
                 sleep(POLL_INTERVAL).await;
@@ -400,7 +400,7 @@ impl LocalGroup {
     }
 
     /// Reads the group's own state, once its log has any.
-    fn with_group_state<T>(&self, read: impl FnOnce(&GroupState) -> T) -> Option<T> {
-        self.consensus.replica.with_state(|state| state.quota().group_state().map(read))
+    fn with_borrower<T>(&self, read: impl FnOnce(&Borrower) -> T) -> Option<T> {
+        self.consensus.replica.with_state(|state| state.quota().borrower().map(read))
     }
 }

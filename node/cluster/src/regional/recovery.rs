@@ -73,7 +73,7 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
     // reports that the global state has applied, so the unreported rows are those that came after them.
     let local_copy = state.as_ref().ok().map(State::quota);
     let from_log = local_copy.and_then(|quota_state| {
-        let rows = quota_state.group_state()?.unreported_rows(ended.reports)?;
+        let rows = quota_state.borrower()?.unreported_rows(ended.reports)?;
         Some((rows, quota_state.last_sequences()))
     });
 

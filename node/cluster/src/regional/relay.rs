@@ -57,7 +57,7 @@ async fn relay_notices(local_group: &LocalGroup) {
         let now = stamp().max(replica.with_state(|state| state.quota().now()));
         // A group without any state has received no notices, and its first report is due.
         let (received, is_due) = local_group
-            .with_group_state(|group_state| (group_state.notices_applied, group_state.is_due(now)))
+            .with_borrower(|borrower| (borrower.notices_applied, borrower.is_due(now)))
             .unwrap_or((0, true));
         // `pending` has the notices after the first `received`. It is empty if the global state does not know the
         // group, or if one of the two replicas is out of date.
@@ -76,8 +76,8 @@ async fn relay_reports(local_group: &LocalGroup) {
     let mut sent = 0;
     loop {
         wait_until_leader(local_group, POLL_INTERVAL).await;
-        let report = local_group.with_group_state(|group_state| {
-            group_state.report.as_ref().filter(|report| report.sequence > sent).cloned()
+        let report = local_group.with_borrower(|borrower| {
+            borrower.report.as_ref().filter(|report| report.sequence > sent).cloned()
         });
         let Some(report) = report.flatten() else { continue };
 
@@ -119,13 +119,13 @@ impl ClosingStatus {
     /// Reads it from the group's own state.
     fn of(state: &State) -> Self {
         let quota_state = state.quota();
-        let Some(group_state) = quota_state.group_state() else {
+        let Some(borrower) = quota_state.borrower() else {
             return Self { is_closing: false, final_sessions: None };
         };
         // The sessions are for `ListSessions`, which needs data format 4. `rules()` is `Some` from that format on.
-        let is_final = quota_state.rules().is_some() && group_state.has_closed();
+        let is_final = quota_state.rules().is_some() && borrower.has_closed();
         Self {
-            is_closing: group_state.is_closing,
+            is_closing: borrower.is_closing,
             final_sessions: is_final.then(|| quota_state.last_sequences()),
         }
     }

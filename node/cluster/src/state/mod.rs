@@ -251,7 +251,7 @@ impl State {
         }
         // A regional group's log keeps the format with which it began, so the next two checks skip it. The group's
         // leader checks the cluster's format instead, before it proposes these commands.
-        let is_global = self.quota.group_state().is_none();
+        let is_global = self.quota.borrower().is_none();
         let undoes_forfeits =
             |command| matches!(command, &Command::WriteOff { .. } | &Command::ReturnForfeits { .. });
         if is_global && !self.has_format(quota::FORFEITS_FORMAT) && commands.iter().any(undoes_forfeits) {

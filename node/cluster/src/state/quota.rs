@@ -60,9 +60,9 @@ pub(super) fn apply(
     let mut outcomes = Vec::with_capacity(commands.len());
     let mut notifications = Vec::new();
     for command in commands {
-        // This code also runs for regional groups, whose quota state has a `group_state`. Only the global state has a
+        // This code also runs for regional groups, whose quota state has a `borrower`. Only the global state has a
         // node registry.
-        let is_global = quota_state.group_state().is_none();
+        let is_global = quota_state.borrower().is_none();
         if is_global && let Some(rejected) = check_against_registry(command, nodes) {
             outcomes.push(Outcome::Rejected(rejected));
             continue;

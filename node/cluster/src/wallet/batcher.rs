@@ -238,7 +238,7 @@ impl Batcher {
             let quota_state = state.quota();
             let now = stamp();
             // The global quota state has no group state, and serves every batch.
-            let Some(group_state) = quota_state.group_state() else {
+            let Some(borrower) = quota_state.borrower() else {
                 return Readiness { has_grant_permit: true, awaits_budget: false };
             };
 
@@ -247,9 +247,9 @@ impl Batcher {
                 matches!(&item.target, Target::Current(name) if quota_state.awaits_budget(name.budget))
             };
             // A partitioned group cannot learn of a budget, so waiting would not help.
-            let is_connected = !group_state.is_partitioned(now);
+            let is_connected = !borrower.is_partitioned(now);
             let awaits_budget = is_connected && batch.items.iter().any(names_unknown_budget);
-            Readiness { has_grant_permit: !group_state.is_grant_permit_expired(now), awaits_budget }
+            Readiness { has_grant_permit: !borrower.is_grant_permit_expired(now), awaits_budget }
         })
     }
 

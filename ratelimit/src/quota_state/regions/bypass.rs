@@ -106,7 +106,7 @@ impl QuotaState {
         let mut with_demand =
             self.accounts.bucket_leases(bucket).filter(|(lease, _)| self.has_demand(*lease));
         let Some((_, first)) = with_demand.next() else { return false };
-        let is_single_group = self.regions.is_group(first.session) && with_demand.next().is_none();
+        let is_single_group = self.is_group(first.session) && with_demand.next().is_none();
         let busy_nodes = self.total_demand(bucket).map_or(0, |demand| u64::from(demand.nodes));
         !is_single_group || busy_nodes > base_capacity(self.accounts.rule_of(bucket))
     }
@@ -120,6 +120,6 @@ impl QuotaState {
     fn is_held_by_bypassing_node(&self, lease: LeaseIndex) -> bool {
         let session = self.accounts[lease].session;
         let has_group = |region: &str| self.groups().values().any(|group| group.region == region);
-        !self.regions.is_group(session) && self.region_of(session).is_some_and(has_group)
+        !self.is_group(session) && self.region_of(session).is_some_and(has_group)
     }
 }

@@ -64,6 +64,6 @@ impl QuotaState {
     /// grant permit. A leader whose clock is far ahead therefore cannot grant the quota of a later window.
     pub(in crate::quota_state) fn has_lost_grant_permit(&self) -> bool {
         self.rules.is_some()
-            && self.group_state().is_some_and(|group_state| group_state.is_grant_permit_expired(self.now))
+            && self.borrower().is_some_and(|borrower| borrower.is_grant_permit_expired(self.now))
     }
 }

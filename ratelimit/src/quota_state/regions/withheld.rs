@@ -4,6 +4,10 @@
 //! holder is *silent* if it has stopped responding, so that nothing can be recalled from it. `slot` is the index of a
 //! bucket.
 
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
 use super::messages::RegionReserves;
 use crate::budget::{BucketName, BudgetId};
 use crate::quota_state::QuotaState;
@@ -17,6 +21,20 @@ use crate::window::Window;
 
 /// Max groups per cluster, and max reserves per budget.
 pub const MAX_REGIONS: usize = 64;
+
+/// The parts of budgets that only one region may spend.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::quota_state) struct Reserves {
+    reserved: BTreeMap<BudgetId, RegionReserves>,
+    /// The spend of each region that has a reserve.
+    spent: BTreeMap<BucketIndex, BTreeMap<String, Amount>>,
+}
+
+impl Reserves {
+    pub(in crate::quota_state) fn forget_bucket(&mut self, bucket: BucketIndex) {
+        self.spent.remove(&bucket);
+    }
+}
 
 /// The amounts of one bucket that are withheld from one region.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,7 +61,7 @@ struct ReserveRest {
 impl QuotaState {
     /// A budget's reserves.
     pub fn reserved(&self, budget: BudgetId) -> Option<&RegionReserves> {
-        self.regions.reserved.get(&budget)
+        self.reserves.reserved.get(&budget)
     }
 
     /// The unspent reserves of other regions in a bucket, which need not be open.
@@ -73,10 +91,10 @@ impl QuotaState {
         if sum > budget.limit || (sum > 0 && matches!(budget.window, Window::Rolling(_))) {
             return Err(Rejected::invalid("reserved", "a total of at most the limit, and no rolling window"));
         }
-        self.regions.reserved.insert(id, reserved.clone());
+        self.reserves.reserved.insert(id, reserved.clone());
         // Drop empty entries, and those of budgets that no longer exist. Then tell the groups, whose advances include
         // their reserves, and the denied sessions, for which a smaller reserve may have made room.
-        self.regions.reserved.retain(|id, all| !all.is_empty() && self.accounts.budgets.contains_key(id));
+        self.reserves.reserved.retain(|id, all| !all.is_empty() && self.accounts.budgets.contains_key(id));
         self.broadcast_terms(id);
         for bucket in self.accounts.buckets_of(id) {
             self.notify_denied(bucket, notifications);
@@ -97,7 +115,7 @@ impl QuotaState {
 
     /// What is withheld from a session, which depends on its region.
     pub(in crate::quota_state) fn withheld(&self, bucket: BucketIndex, session: SessionId) -> Withheld {
-        if self.regions.groups.is_empty() && self.regions.reserved.is_empty() {
+        if self.groups().is_empty() && self.reserves.reserved.is_empty() {
             return Withheld::default();
         }
         self.withheld_from(bucket, self.region_of(session))
@@ -160,7 +178,7 @@ impl QuotaState {
             amounts.and_then(|by_region| by_region.get(region)).copied().unwrap_or(0)
         };
         let reserve = for_region(self.reserved(self.accounts[bucket].budget));
-        let spent = for_region(self.regions.spent.get(&bucket));
+        let spent = for_region(self.reserves.spent.get(&bucket));
         reserve.saturating_sub(spent)
     }
 
@@ -171,14 +189,14 @@ impl QuotaState {
         let Some(reserved) = self.reserved(self.accounts[bucket].budget) else { return };
         if let Some(region) = self.region_of(session).filter(|region| reserved.contains_key(*region)) {
             let region = region.to_owned();
-            let spent = self.regions.spent.entry(bucket).or_default().entry(region).or_default();
+            let spent = self.reserves.spent.entry(bucket).or_default().entry(region).or_default();
             *spent = spent.saturating_add(amount);
         }
     }
 
     /// The region of a session, which belongs either to a group or to a node.
     pub(super) fn region_of(&self, session: SessionId) -> Option<&str> {
-        if let Some(group) = self.regions.groups.get(&session) {
+        if let Some(group) = self.groups().get(&session) {
             return Some(group.region.as_str());
         }
         let node = self.sessions.get(&session)?.node;

@@ -136,12 +136,12 @@ impl Harness {
     }
 
     pub(crate) fn report(&self, group: SessionId) -> Option<RegionCommand> {
-        let report = self.quota_states[&group].group_state()?.report.clone()?;
+        let report = self.quota_states[&group].borrower()?.report.clone()?;
         Some(RegionCommand::Report { group, voters: vec![], report })
     }
 
     pub(crate) fn notices(&self, group: SessionId) -> Option<RegionCommand> {
-        let heard = self.quota_states[&group].group_state()?.notices_applied;
+        let heard = self.quota_states[&group].borrower()?.notices_applied;
         self.global().groups().get(&group)?.notices(heard).map(RegionCommand::ApplyNotices)
     }
 
@@ -173,7 +173,7 @@ impl Harness {
             for (group, quota_state) in self
                 .quota_states
                 .iter()
-                .map(|(id, one)| (*id, one.group_state().map(|own| own.notices_applied)))
+                .map(|(id, one)| (*id, one.borrower().map(|own| own.notices_applied)))
                 .collect::<Vec<_>>()
             {
                 if nodes.iter().any(|node| node.quota_state == group) {

@@ -118,7 +118,7 @@ impl QuotaState {
     /// no such settings before data format 4.
     fn announce_rules(&mut self, id: SessionId) {
         let Some(rules) = self.rules else { return };
-        let demand = self.demand.entry(id).or_default();
+        let demand = self.lender_mut().demand.entry(id).or_default();
         if demand.announced_rules != Some(rules) {
             demand.announced_rules = Some(rules);
             self.group_mut(id).push_notice(NoticeKind::Rules(rules));
@@ -129,7 +129,7 @@ impl QuotaState {
     /// settings now call for shorter permits.
     fn renew_grant_permit(&mut self, id: SessionId) {
         let rules = self.rules.unwrap_or_default();
-        let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
+        let announced = self.lender().demand.get(&id).and_then(|demand| demand.announced_grant_permit);
         let old_until = match announced {
             Some((announced_until, _notice)) => announced_until,
             None => self.groups()[&id].until,
@@ -148,7 +148,7 @@ impl QuotaState {
         self.recall_for_advance(id, |bucket| (old_until..until).contains(&bucket.window.start));
         self.group_mut(id).push_notice(NoticeKind::GrantPermit { until });
         let notice = self.groups()[&id].notice_count();
-        if let Some(demand) = self.demand.get_mut(&id) {
+        if let Some(demand) = self.lender_mut().demand.get_mut(&id) {
             demand.announced_grant_permit = Some((until, notice));
         }
     }
@@ -204,7 +204,7 @@ impl QuotaState {
     /// Sets the end of a group's grant permit to the one last announced, if the group has confirmed that notice.
     fn apply_confirmed_grant_permit(&mut self, id: SessionId) {
         let confirmed_notices = self.groups()[&id].confirmed;
-        let announced = self.demand.get(&id).and_then(|demand| demand.announced_grant_permit);
+        let announced = self.lender().demand.get(&id).and_then(|demand| demand.announced_grant_permit);
         if let Some((until, notice)) = announced
             && notice <= confirmed_notices
         {
@@ -214,7 +214,8 @@ impl QuotaState {
 
     /// Makes each group's next report recompute its advances.
     pub(in crate::quota_state::regions) fn invalidate_advances(&mut self) {
-        self.regions.groups.values_mut().for_each(|group| group.regions = STALE_REGION_COUNT);
+        let Some(lender) = self.role.as_lender_mut() else { return };
+        lender.groups.values_mut().for_each(|group| group.regions = STALE_REGION_COUNT);
     }
 
     /// Makes one group's next report recompute its advances.

@@ -17,10 +17,11 @@ impl QuotaState {
     /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this quota
     /// state stops using that group's part of the refill rate, effective from when the group became disconnected.
     pub(in crate::quota_state) fn detect_disconnected(&mut self) {
+        let Some(lender) = self.role.as_lender_mut() else { return };
         let now = self.now;
         // The earliest time at which a group became disconnected or stopped being so. `None` if no group did.
         let mut earliest_change = None;
-        for group in self.regions.groups.values_mut() {
+        for group in lender.groups.values_mut() {
             let disconnected_at = group.confirmed_at.plus(DISCONNECTED_AFTER_MS);
             // `is_alone` means that the group is disconnected and refills on its own. That stops when its grant permit
             // ends.

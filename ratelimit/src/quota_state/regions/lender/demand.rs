@@ -33,7 +33,7 @@ pub(in crate::quota_state) struct GroupDemand {
     /// By budget, the highest spend of any bucket in one period.
     peaks: BTreeMap<BudgetId, Amount>,
     /// By lease, the spend in the current period.
-    spent: BTreeMap<LeaseIndex, Amount>,
+    pub(super) spent: BTreeMap<LeaseIndex, Amount>,
 }
 
 impl QuotaState {
@@ -53,7 +53,7 @@ impl QuotaState {
         }
 
         let before = self.demanded(id, budget);
-        let demand = self.demand.entry(id).or_default();
+        let demand = self.lender_mut().demand.entry(id).or_default();
         let total = demand.spent.entry(lease).or_default();
         *total = total.saturating_add(spent);
         let peak = demand.peaks.entry(budget).or_default();
@@ -71,7 +71,8 @@ impl QuotaState {
     /// Starts a new period if the current one has ended, and then has the group's advances recomputed.
     pub(super) fn age_demand(&mut self, id: SessionId) {
         let now = self.now;
-        let Some(demand) = self.demand.get_mut(&id) else { return };
+        let Some(lender) = self.role.as_lender_mut() else { return };
+        let Some(demand) = lender.demand.get_mut(&id) else { return };
         if now.since(demand.period_start) < PERIOD_MS {
             return;
         }
@@ -95,17 +96,12 @@ impl QuotaState {
     /// rounded up to a power of two so that it rarely changes. Unlimited in data format 3.
     pub(super) fn demanded(&self, id: SessionId, budget: BudgetId) -> Amount {
         let Some(rules) = self.rules else { return Amount::MAX };
-        let peak = self.demand.get(&id).and_then(|demand| demand.peaks.get(&budget)).copied().unwrap_or(0);
+        let peak =
+            self.lender().demand.get(&id).and_then(|demand| demand.peaks.get(&budget)).copied().unwrap_or(0);
         // The peak is per period, and `partition_ms` is how long a partition an advance should last through.
         let expected = peak.saturating_mul(rules.partition_ms.div_ceil(PERIOD_MS));
         let floor = min_advance(&self.accounts.budgets[&budget].budget.unit);
         if expected <= floor { floor } else { expected.checked_next_power_of_two().unwrap_or(Amount::MAX) }
-    }
-
-    pub(in crate::quota_state) fn forget_lease_demand(&mut self, session: SessionId, lease: LeaseIndex) {
-        if let Some(demand) = self.demand.get_mut(&session) {
-            demand.spent.remove(&lease);
-        }
     }
 }
 

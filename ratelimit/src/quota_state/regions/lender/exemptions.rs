@@ -32,7 +32,10 @@ impl QuotaState {
     /// Whether the group is known to take no advance of a bucket.
     pub(super) fn is_exempt(&self, group: SessionId, bucket_index: BucketIndex) -> bool {
         let bucket = &self.accounts[bucket_index];
-        self.exemptions.get(&(group, bucket.budget)).is_some_and(|one| one.confirmed.contains(&bucket.key))
+        self.lender()
+            .exemptions
+            .get(&(group, bucket.budget))
+            .is_some_and(|one| one.confirmed.contains(&bucket.key))
     }
 
     /// Whether no group takes an advance of a bucket, or refills it at a share of the budget's rate.
@@ -53,7 +56,7 @@ impl QuotaState {
             }
             Some(_) | None => BTreeSet::new(),
         };
-        let old = self.exemptions.remove(&(group, budget)).unwrap_or_default();
+        let old = self.lender_mut().exemptions.remove(&(group, budget)).unwrap_or_default();
         let has_ended = !old.announced.is_subset(&announced);
 
         let state = self.groups()[&group].advances.get(&budget);
@@ -63,7 +66,7 @@ impl QuotaState {
         // are certain. Without an advance, it has nothing to take.
         let confirmed = if has_advance { &old.confirmed & &announced } else { announced.clone() };
         if !announced.is_empty() {
-            self.exemptions.insert((group, budget), Exemption { announced, confirmed });
+            self.lender_mut().exemptions.insert((group, budget), Exemption { announced, confirmed });
         }
         has_ended
     }
@@ -72,7 +75,7 @@ impl QuotaState {
     pub(super) fn confirm_exemptions(&mut self, id: SessionId) {
         let group = &self.groups()[&id];
         let mut due = Vec::new();
-        for (&(holder, budget), exemption) in &self.exemptions {
+        for (&(holder, budget), exemption) in &self.lender().exemptions {
             if holder != id {
                 continue;
             }
@@ -87,7 +90,7 @@ impl QuotaState {
 
         for budget in due {
             self.refill_buckets_of(budget);
-            if let Some(exemption) = self.exemptions.get_mut(&(id, budget)) {
+            if let Some(exemption) = self.lender_mut().exemptions.get_mut(&(id, budget)) {
                 exemption.confirmed.clone_from(&exemption.announced);
             }
         }
@@ -95,9 +98,9 @@ impl QuotaState {
 
     /// Drops a group's exemptions. Call this before the group is removed.
     pub(super) fn forget_exemptions(&mut self, id: SessionId) {
-        for budget in self.exemptions.keys().map(|(_, budget)| *budget).collect::<BTreeSet<_>>() {
+        for budget in self.lender().exemptions.keys().map(|(_, budget)| *budget).collect::<BTreeSet<_>>() {
             self.refill_buckets_of(budget);
-            self.exemptions.remove(&(id, budget));
+            self.lender_mut().exemptions.remove(&(id, budget));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::unit::{Amount, MAX_AMOUNT};
 
 /// State of a group's lease in addition to its totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::quota_state::regions) struct GroupLease {
+pub(super) struct GroupLease {
     /// The amount that the group has not leased to a node.
     pub(super) idle: Amount,
     /// Whether the group's nodes requested a grant recently.

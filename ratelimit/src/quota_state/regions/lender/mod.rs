@@ -13,6 +13,7 @@ mod advances;
 mod availability;
 mod ceded_rates;
 mod demand;
+mod ended;
 mod exemptions;
 mod lending;
 mod recalls;
@@ -23,8 +24,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use self::advances::AdvanceState;
-pub(in crate::quota_state) use self::demand::GroupDemand;
-pub(in crate::quota_state) use self::exemptions::Exemptions;
+use self::demand::GroupDemand;
+pub use self::ended::EndedGroup;
+use self::exemptions::Exemptions;
 use self::lending::GroupLease;
 use super::messages::RestoredForfeit;
 use super::messages::{Notice, NoticeKind, Notices};
@@ -45,6 +47,16 @@ const NO_NODE: NodeId = NodeId(u64::MAX);
 /// Max notices per entry of a group's log. A budget definition can be large, so it counts as `TERMS_WEIGHT` notices.
 const MAX_NOTICES: usize = 8_192;
 const TERMS_WEIGHT: usize = 256;
+
+/// What the global quota state knows about the regional groups. A group is identified by its session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::quota_state) struct Lender {
+    pub(in crate::quota_state) groups: BTreeMap<SessionId, Group>,
+    pub(in crate::quota_state) demand: BTreeMap<SessionId, GroupDemand>,
+    pub(in crate::quota_state) exemptions: Exemptions,
+    /// Groups that ended while nodes may still have unreported rows for them.
+    pub(in crate::quota_state) ended_groups: BTreeMap<SessionId, EndedGroup>,
+}
 
 /// The global quota state's record of a regional group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,9 +87,9 @@ pub struct Group {
     /// Whether the group counts as disconnected, and so may be refilling rolling buckets on its own.
     is_alone: bool,
     /// Buckets that the group was asked to claim.
-    pub(super) recalled: BTreeSet<BucketIndex>,
+    recalled: BTreeSet<BucketIndex>,
     /// The state of each of the group's leases, by lease index.
-    pub(super) leases: BTreeMap<LeaseIndex, GroupLease>,
+    leases: BTreeMap<LeaseIndex, GroupLease>,
 }
 
 /// The lifecycle phase of a group.
@@ -92,6 +104,34 @@ pub enum Phase {
     Closing,
     /// The group was abandoned. Its record is kept while an advance is withheld for it.
     Lost,
+}
+
+impl Lender {
+    pub(in crate::quota_state) const fn new() -> Self {
+        Self {
+            groups: BTreeMap::new(),
+            demand: BTreeMap::new(),
+            exemptions: BTreeMap::new(),
+            ended_groups: BTreeMap::new(),
+        }
+    }
+
+    /// Drops references to a closed bucket, whose index may be reused.
+    pub(in crate::quota_state) fn forget_bucket(&mut self, bucket: BucketIndex) {
+        for group in self.groups.values_mut() {
+            group.recalled.remove(&bucket);
+        }
+    }
+
+    /// Drops references to an ended lease, whose index may be reused.
+    pub(in crate::quota_state) fn forget_lease(&mut self, session: SessionId, lease: LeaseIndex) {
+        if let Some(group) = self.groups.get_mut(&session) {
+            group.leases.remove(&lease);
+        }
+        if let Some(demand) = self.demand.get_mut(&session) {
+            demand.spent.remove(&lease);
+        }
+    }
 }
 
 impl Group {
@@ -148,7 +188,7 @@ impl QuotaState {
         if self.groups().values().any(|group| group.region == region && group.phase != Phase::Lost) {
             return Ok(());
         }
-        if self.group_state().is_some() || region.len() > MAX_NAME_BYTES {
+        if self.is_regional() || region.len() > MAX_NAME_BYTES {
             let expected = format!("at most {MAX_NAME_BYTES} bytes, in the global ledger");
             return Err(Rejected::invalid("region", expected));
         }
@@ -158,7 +198,7 @@ impl QuotaState {
         let incarnation = 0; // A group is not a process, so it has none.
         let id = self.add_session(NO_NODE, incarnation);
         let group = Group { region: region.to_owned(), voters: vec![first_voter], ..Group::default() };
-        self.regions.groups.insert(id, group);
+        self.lender_mut().groups.insert(id, group);
         Ok(())
     }
 
@@ -190,7 +230,7 @@ impl QuotaState {
         let voters = group.voters.clone();
         // Since data format 4, which sets `rules`, the usage that the group never reported can still be recovered.
         if self.rules.is_some() {
-            self.record_ended(id, reports, voters);
+            self.lender_mut().record_ended(id, reports, voters);
         }
         if let Some(session) = self.sessions.get_mut(&id) {
             session.status = SessionStatus::Superseded;
@@ -294,7 +334,9 @@ impl QuotaState {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
             self.remove_group(id);
         }
-        self.ended_groups.clear();
+        if let Some(lender) = self.role.as_lender_mut() {
+            lender.ended_groups.clear();
+        }
     }
 
     /// Removes a group and its session. Its advances become free, and what is left of its leases counts as spent.
@@ -302,8 +344,9 @@ impl QuotaState {
         // The refill rates depend on the group's advances, so refill up to now at the old rates first.
         self.refill_fast_buckets();
         self.forget_exemptions(id);
-        if self.regions.groups.remove(&id).is_some() {
-            self.demand.remove(&id);
+        if self.is_group(id) {
+            self.lender_mut().groups.remove(&id);
+            self.lender_mut().demand.remove(&id);
             self.close_session(id);
             // Other groups may now get larger advances, and no part of a refill rate is left ("ceded") to this one.
             self.invalidate_advances();
@@ -317,6 +360,6 @@ impl QuotaState {
     }
 
     fn group_mut(&mut self, id: SessionId) -> &mut Group {
-        self.regions.groups.get_mut(&id).expect("callers check that the group exists")
+        self.lender_mut().groups.get_mut(&id).expect("callers check that the group exists")
     }
 }

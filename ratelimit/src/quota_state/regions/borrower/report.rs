@@ -29,27 +29,26 @@ impl QuotaState {
     pub(super) fn draft_report(&mut self) {
         let mut deltas = Vec::new();
         while deltas.len() < MAX_ITEMS {
-            let group_state = self.group_state_mut();
-            let Some(bucket) = group_state.urgent.pop_first().or_else(|| group_state.changed.pop_first())
-            else {
+            let borrower = self.borrower_mut();
+            let Some(bucket) = borrower.urgent.pop_first().or_else(|| borrower.changed.pop_first()) else {
                 break;
             };
-            group_state.changed.remove(&bucket);
+            borrower.changed.remove(&bucket);
             deltas.push(self.bucket_delta(bucket));
         }
         let rows = self.take_unreported_rows();
         let now = self.now;
         // A closing group's report is its last once no bucket, session or row is left.
         let is_empty = self.accounts.buckets.len() == 0 && self.sessions().next().is_none();
-        let group_state = self.group_state_mut();
-        group_state.drafted_at = now;
-        group_state.report = Some(Report {
-            sequence: group_state.confirmed_reports + 1,
-            notices_applied: group_state.notices_applied,
+        let borrower = self.borrower_mut();
+        borrower.drafted_at = now;
+        borrower.report = Some(Report {
+            sequence: borrower.confirmed_reports + 1,
+            notices_applied: borrower.notices_applied,
             deltas,
             rows,
-            is_complete: group_state.urgent.is_empty() && group_state.changed.is_empty(),
-            is_last: group_state.is_closing && is_empty && group_state.rows.is_empty(),
+            is_complete: borrower.urgent.is_empty() && borrower.changed.is_empty(),
+            is_last: borrower.is_closing && is_empty && borrower.rows.is_empty(),
         });
     }
 
@@ -59,7 +58,7 @@ impl QuotaState {
         let mut bytes = 0;
         while rows.len() < MAX_BATCH_ROWS
             && bytes < MAX_ROW_BYTES
-            && let Some((key, row)) = self.group_state_mut().rows.pop_first()
+            && let Some((key, row)) = self.borrower_mut().rows.pop_first()
         {
             bytes += key.consumer.len() + key.model.len() + key.backend.len();
             rows.push((key, row));
@@ -72,7 +71,7 @@ impl QuotaState {
     fn bucket_delta(&mut self, bucket_index: BucketIndex) -> BucketDelta {
         let request = self.take_bucket_request(bucket_index);
         let unlent = self.unlent(bucket_index);
-        let sequence = self.group_state_mut().confirmed_reports + 1;
+        let sequence = self.borrower_mut().confirmed_reports + 1;
         // The amount by which the bucket is overdrawn, or 0.
         let deficit = Amount::try_from(-self.accounts.free(bucket_index)).unwrap_or(0);
         // The part of the spend that is the balance of lost nodes' leases.
@@ -107,7 +106,7 @@ impl QuotaState {
         };
         borrowed.claimed_in.get_or_insert(sequence);
         if request == BucketRequest::Close {
-            self.group_state_mut().buckets.remove(&bucket_index);
+            self.borrower_mut().buckets.remove(&bucket_index);
             self.close(bucket_index);
         }
         delta

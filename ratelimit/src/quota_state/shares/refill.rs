@@ -7,13 +7,13 @@
 //! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
 //! holder has not spent or returned yet.
 
-use super::QuotaState;
-use super::accounts::{BucketIndex, LeaseIndex, RefilledElsewhere};
+use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, LeaseIndex, RefilledElsewhere};
 use crate::unit::Amount;
 
 impl QuotaState {
     /// Adds to a lease what its holder has refilled by itself. That amount is new to the bucket too.
-    pub(super) fn add_refilled(&mut self, lease: LeaseIndex, amount: Amount) {
+    pub(in crate::quota_state) fn add_refilled(&mut self, lease: LeaseIndex, amount: Amount) {
         let bucket = self.accounts[lease].bucket;
         if amount > 0 && self.accounts[bucket].has_supply() {
             self.accounts.add_supply(bucket, amount);
@@ -23,7 +23,7 @@ impl QuotaState {
     }
 
     /// The parts of a rolling bucket's rate and capacity that this quota state does not refill.
-    pub(super) fn refilled_elsewhere(&self, bucket: BucketIndex) -> RefilledElsewhere {
+    pub(in crate::quota_state) fn refilled_elsewhere(&self, bucket: BucketIndex) -> RefilledElsewhere {
         // A part of the rate is ceded (left) to disconnected groups, which refill on their own. That does not apply to
         // an exempt bucket, of which no group takes an advance.
         let ceded = self.accounts.budgets.get(&self.accounts[bucket].budget).map_or(0, |entry| entry.ceded);
@@ -45,7 +45,7 @@ impl QuotaState {
         let groups_refill = has_format_4 && self.accounts.refill_of(bucket_index).is_fast_rolling();
         let mut delegated: Amount = 0;
         for (lease, record) in self.accounts.bucket_leases(bucket_index) {
-            if self.shares.is_share(lease) || (groups_refill && self.regions.is_group(record.session)) {
+            if self.shares.is_share(lease) || (groups_refill && self.is_group(record.session)) {
                 delegated = delegated.saturating_add(record.outstanding());
             }
         }

@@ -4,15 +4,19 @@
 //! than such a bucket needs to refill, so most of the rate would be lost. A *holder* (a node or a regional group) with
 //! steady traffic therefore states its *demand*, and keeps that much of the bucket:
 //!
-//! - In a rolling window, the holder refills its share by itself (see `share_refill`). A share with a fifth of the
+//! - In a rolling window, the holder refills its share by itself (see `refill`). A share with a fifth of the
 //!   capacity refills at a fifth of the rate, so the shares together never exceed the rate or the burst.
 //! - In windows of one second, the holder gets its share of each window a few seconds before the window begins.
 //!
-//! A share is a lease, so the quota state's invariants apply. `share_allocation` computes the sizes. A regional group
+//! A share is a lease, so the quota state's invariants apply. `allocation` computes the sizes. A regional group
 //! holds the shares of its nodes as one share of the leader's *global* bucket.
 //!
 //! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
 //! holder has not spent or returned yet.
+
+mod allocation;
+mod refill;
+mod sizes;
 
 use std::collections::BTreeMap;
 
@@ -116,7 +120,7 @@ impl Shares {
 }
 
 impl QuotaState {
-    /// Selects how a limit on requests is divided (see `share_sizes`), which depends on the cluster's data format.
+    /// Selects how a limit on requests is divided (see `sizes`), which depends on the cluster's data format.
     pub const fn set_grants_margins_last(&mut self, grants_margins_last: bool) {
         self.grants_margins_last = grants_margins_last;
     }
@@ -161,7 +165,7 @@ impl QuotaState {
         if self.accounts.budgets[&self.accounts[bucket].budget].deleted {
             return Verdict::NotKept;
         }
-        let is_regional = self.group_state().is_some();
+        let is_regional = self.is_regional();
         if is_regional {
             self.mark_used(bucket);
         }
@@ -199,7 +203,7 @@ impl QuotaState {
             if !can_grow && !must_shrink {
                 continue;
             }
-            if self.regions.is_group(session) {
+            if self.is_group(session) {
                 self.fill_share(lease, share);
             } else if !holder.is_notified {
                 self.shares.holders.insert(lease, Holder { is_notified: true, ..holder });
@@ -230,7 +234,7 @@ impl QuotaState {
         holder.announced = share;
 
         // A node learns the result from the response to its batch, but a group needs a notice.
-        if !self.regions.is_group(self.accounts[lease].session) {
+        if !self.is_group(self.accounts[lease].session) {
             self.accounts.add_grant(lease, granted);
         } else if is_changed || granted > 0 {
             self.send_share(lease, share, granted);

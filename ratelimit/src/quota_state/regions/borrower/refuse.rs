@@ -48,7 +48,7 @@ impl QuotaState {
         if let Some(verdict) = self.final_denial(bucket, request, local) {
             return Decision::Deny(verdict);
         }
-        let verdict = if self.group_state_mut().is_partitioned(now) {
+        let verdict = if self.borrower_mut().is_partitioned(now) {
             // The group is cut off. The request can wait only if its own nodes hold enough, or it will refill enough.
             let has_enough_in_region = local.missing == 0 || self.can_refill(bucket, local.missing);
             if has_enough_in_region { Verdict::Held } else { Verdict::Unreachable }
@@ -118,7 +118,7 @@ impl QuotaState {
 
     /// The last availability from the global quota state, plus what was returned and refilled since.
     pub(super) fn current_availability(&self, bucket: BucketIndex) -> Option<Availability> {
-        let own = self.group_state()?.buckets.get(&bucket)?;
+        let own = self.borrower()?.buckets.get(&bucket)?;
         let (at, global) = own.availability?;
         if self.now.since(at) >= AVAILABILITY_TTL_MS {
             return None;

@@ -50,13 +50,13 @@ impl QuotaState {
         if self.forfeits.unconfirmed.len() >= MAX_UNCONFIRMED {
             return false;
         }
-        let borrowed = self.borrowed_mut(bucket_index);
-        borrowed.spent -= reported;
-        borrowed.forfeited -= reported;
+        let lease = self.borrowed_mut(bucket_index);
+        lease.spent -= reported;
+        lease.forfeited -= reported;
 
         // A report that is already drafted may have been applied, so this waits for the one after it.
-        let group_state = self.group_state_mut();
-        let drafted_reports = group_state.confirmed_reports + u64::from(group_state.report.is_some());
+        let borrower = self.borrower_mut();
+        let drafted_reports = borrower.confirmed_reports + u64::from(borrower.report.is_some());
         let bucket = &self.accounts[bucket_index];
         // The global quota state compares the time with its own, and the group's clock may be ahead of that.
         let at = forfeit.at.minus(SKEW_MS);
@@ -71,8 +71,8 @@ impl QuotaState {
 
     /// Drops the restored forfeits whose reports the global quota state has confirmed.
     pub(in crate::quota_state) fn drop_confirmed_restores(&mut self) {
-        let Some(group_state) = self.group_state() else { return };
-        let confirmed = group_state.confirmed_reports;
+        let Some(borrower) = self.borrower() else { return };
+        let confirmed = borrower.confirmed_reports;
         self.forfeits.unconfirmed.retain(|unconfirmed| unconfirmed.report > confirmed);
     }
 }

@@ -1,7 +1,7 @@
 //! Decides how large each share of a bucket may be (see `shares`). It changes no state.
 //!
 //! The *pool* is the amount that all shares together can have. Requests that wait for an ordinary lease are served from
-//! it first, and `share_sizes` divides the rest among the *holders*, which are nodes or regional groups. The code runs
+//! it first, and `sizes` divides the rest among the *holders*, which are nodes or regional groups. The code runs
 //! both in the leader's *global* quota state and in that of a regional group, which divides its own share.
 //!
 //! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
@@ -9,10 +9,10 @@
 
 use std::collections::BTreeSet;
 
-use super::QuotaState;
-use super::accounts::{BucketIndex, LeaseIndex, base_capacity};
-use super::share_sizes::{Claim, divide_fairly, divide_margins_last};
-use super::shares::{Share, ShareDemand};
+use super::sizes::{Claim, divide_fairly, divide_margins_last};
+use super::{Share, ShareDemand};
+use crate::quota_state::QuotaState;
+use crate::quota_state::accounts::{BucketIndex, LeaseIndex, base_capacity};
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 use crate::window::{Refill, SECOND_MS, are_shares_scarce};
@@ -70,7 +70,7 @@ impl QuotaState {
     }
 
     /// The demand of all holders of a bucket's shares. `None` if it has no shares.
-    pub(super) fn total_demand(&self, bucket: BucketIndex) -> Option<ShareDemand> {
+    pub(in crate::quota_state) fn total_demand(&self, bucket: BucketIndex) -> Option<ShareDemand> {
         let demands = self.claimants(bucket).into_iter().map(|claimant| claimant.demand);
         demands.reduce(|sum, one| ShareDemand {
             wanted: sum.wanted.saturating_add(one.wanted),
@@ -129,7 +129,7 @@ impl QuotaState {
     /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
     fn grants_margins_last_in(&self, bucket: BucketIndex) -> bool {
         let rule = self.accounts.rule_of(bucket);
-        if !self.grants_margins_last || self.group_state().is_some() || rule.unit != Unit::Requests {
+        if !self.grants_margins_last || self.is_regional() || rule.unit != Unit::Requests {
             return false;
         }
         let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);
@@ -146,10 +146,10 @@ impl QuotaState {
             return 0;
         }
 
-        let pool = match self.group_state() {
+        let pool = match self.borrower() {
             None => self.global_pool(bucket_index, any_lease),
             // A partitioned group has only what it holds, and the spend that it can refill by itself.
-            Some(group_state) if group_state.is_partitioned(self.now) => {
+            Some(borrower) if borrower.is_partitioned(self.now) => {
                 self.accounts.free(bucket_index)
                     + self.held_by_active(bucket_index)
                     + i128::from(self.unrefilled(bucket_index))

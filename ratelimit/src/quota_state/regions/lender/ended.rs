@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_REGIONS, Phase};
+use super::{Lender, MAX_REGIONS, Phase};
 use crate::quota_state::QuotaState;
 use crate::quota_state::command::{NodeId, SessionId};
 use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_SESSIONS};
@@ -36,17 +36,7 @@ pub struct EndedGroup {
     parts: BTreeMap<Option<SessionId>, u32>,
 }
 
-impl QuotaState {
-    /// The record of an ended group. `None` if it has no rows to recover, or is not among the latest 64 such groups.
-    pub fn ended_group(&self, group: SessionId) -> Option<&EndedGroup> {
-        self.ended_groups.get(&group)
-    }
-
-    /// In a regional quota state, the sequence number of each session's last batch.
-    pub fn last_sequences(&self) -> BTreeMap<SessionId, u64> {
-        self.sessions.iter().map(|(id, session)| (*id, session.last_sequence)).collect()
-    }
-
+impl Lender {
     /// Remembers a group whose rows may still be recovered. Beyond `MAX_REGIONS` records, the oldest group's is
     /// dropped.
     pub(super) fn record_ended(&mut self, group: SessionId, reports: u64, voters: Vec<NodeId>) {
@@ -55,9 +45,21 @@ impl QuotaState {
             self.ended_groups.pop_first();
         }
     }
+}
+
+impl QuotaState {
+    /// The record of an ended group. `None` if it has no rows to recover, or is not among the latest 64 such groups.
+    pub fn ended_group(&self, group: SessionId) -> Option<&EndedGroup> {
+        self.lender().ended_groups.get(&group)
+    }
+
+    /// In a regional quota state, the sequence number of each session's last batch.
+    pub fn last_sequences(&self) -> BTreeMap<SessionId, u64> {
+        self.sessions.iter().map(|(id, session)| (*id, session.last_sequence)).collect()
+    }
 
     /// Records the sessions of an ended group. Only the first voter's list counts.
-    pub(super) fn list_sessions(
+    pub(in crate::quota_state::regions) fn list_sessions(
         &mut self,
         group: SessionId,
         by: NodeId,
@@ -70,11 +72,12 @@ impl QuotaState {
         if self.groups().get(&group).is_some_and(|record| record.phase != Phase::Lost) {
             return Err(Rejected::invalid("group", "a group that has ended"));
         }
-        if !self.ended_groups.contains_key(&group) && !sessions.is_empty() {
+        let lender = self.role.as_lender_mut().ok_or(Rejected::UnknownSession)?;
+        if !lender.ended_groups.contains_key(&group) && !sessions.is_empty() {
             // The group closed normally, so its log has no rows left. `u64::MAX` marks all its reports as applied.
-            self.record_ended(group, u64::MAX, Vec::new());
+            lender.record_ended(group, u64::MAX, Vec::new());
         }
-        if let Some(ended) = self.ended_groups.get_mut(&group).filter(|ended| ended.listed_by.is_none()) {
+        if let Some(ended) = lender.ended_groups.get_mut(&group).filter(|ended| ended.listed_by.is_none()) {
             ended.listed_by = Some(by);
             ended.sessions = sessions.clone();
         }
@@ -83,13 +86,14 @@ impl QuotaState {
 
     /// Records the next part of a source's rows. A part that was already applied is ignored. `source` is a session's
     /// journal, or `None` for the group's log. Its rows arrive in parts that are numbered from 0.
-    pub(super) fn recover_rows(
+    pub(in crate::quota_state::regions) fn recover_rows(
         &mut self,
         group: SessionId,
         (source, part): (Option<SessionId>, u32),
         rows: &[(RowKey, Row)],
     ) -> Result<(), Rejected> {
-        let ended = self.ended_groups.get_mut(&group).ok_or(Rejected::UnknownSession)?;
+        let lender = self.role.as_lender_mut().ok_or(Rejected::UnknownSession)?;
+        let ended = lender.ended_groups.get_mut(&group).ok_or(Rejected::UnknownSession)?;
         let applied = ended.parts.get(&source).copied().unwrap_or(0);
         let has_too_many_sources = applied == 0 && ended.parts.len() > MAX_SESSIONS;
         if part > applied || rows.len() > MAX_BATCH_ROWS || has_too_many_sources {

@@ -18,6 +18,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{BucketIndex, BudgetEntry};
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
 use crate::quota_state::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
+use crate::quota_state::role::Role;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
@@ -52,17 +53,20 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
         // Only an empty quota state can become regional. One that has had budgets or sessions is the global one.
-        if self.group_state().is_none() && (self.accounts.last_budget_id > 0 || self.last_session_id > 0) {
-            return Err(Rejected::invalid("command", "a command for the global ledger"));
+        if !self.is_regional() {
+            if self.accounts.last_budget_id > 0 || self.last_session_id > 0 {
+                return Err(Rejected::invalid("command", "a command for the global ledger"));
+            }
+            self.role = Role::Borrower(Box::default());
         }
-        if batch.after != self.group_state_mut().notices_applied {
+        if batch.after != self.borrower_mut().notices_applied {
             return Ok(()); // Another leader already applied these notices.
         }
 
         let mut changes = NoticeChanges::default();
         for Notice(kind) in &batch.notices {
-            self.group_state_mut().notices_applied += 1;
-            self.group_state_mut().is_behind = !batch.is_complete;
+            self.borrower_mut().notices_applied += 1;
+            self.borrower_mut().is_behind = !batch.is_complete;
             self.apply_notice(kind, &mut changes, notifications);
         }
 
@@ -99,7 +103,7 @@ impl QuotaState {
                     changes.budgets.insert(*id);
                 }
             }
-            NoticeKind::GrantPermit { until } => self.group_state_mut().until = *until,
+            NoticeKind::GrantPermit { until } => self.borrower_mut().until = *until,
             NoticeKind::Lent { bucket, window, granted, covered, availability } => {
                 if let Some(bucket_index) = self.accounts.find(bucket, window.start) {
                     let loan = Loan { granted: *granted, covered: *covered };
@@ -114,7 +118,7 @@ impl QuotaState {
                     self.apply_recall(bucket_index, *urgency, *keep, notifications);
                 }
             }
-            NoticeKind::Close => self.group_state_mut().is_closing = true,
+            NoticeKind::Close => self.borrower_mut().is_closing = true,
             NoticeKind::Rules(rules) => self.rules = Some(*rules),
             NoticeKind::Share { bucket, window, share } => {
                 if let Some(bucket_index) = self.accounts.find(bucket, window.start)
@@ -132,19 +136,19 @@ impl QuotaState {
         // The group's time never lags behind that of the global quota state.
         self.now = self.now.max(applied_at);
         let now = self.now;
-        let group_state = self.group_state_mut();
-        group_state.report = None;
-        group_state.confirmed_reports += 1;
-        group_state.confirmed_at = now;
+        let borrower = self.borrower_mut();
+        borrower.report = None;
+        borrower.confirmed_reports += 1;
+        borrower.confirmed_at = now;
     }
 
     fn draft_report_if_due(&mut self) {
         // A closing group does not wait for the report interval. If a wrong clock has moved the group's time ahead,
         // that time stands still, and the interval might never pass. `Timestamp::NEVER` is the latest possible time, so
         // `is_due` sees the interval as over.
-        let is_closing = self.rules.is_some() && self.group_state_mut().is_closing;
+        let is_closing = self.rules.is_some() && self.borrower_mut().is_closing;
         let now = if is_closing { Timestamp::NEVER } else { self.now };
-        if self.group_state_mut().is_due(now) {
+        if self.borrower_mut().is_due(now) {
             self.draft_report();
         }
     }
@@ -193,12 +197,12 @@ impl QuotaState {
             let entry = self.accounts.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
             entry.budget = budget.clone();
             entry.set_overrides(overrides);
-            self.group_state_mut().advances.insert(id, advance);
+            self.borrower_mut().advances.insert(id, advance);
         } else {
             // A deleted budget stays in the table while it has open buckets.
             self.accounts.budgets.entry(id).and_modify(|entry| entry.deleted = true);
             self.accounts.budgets.retain(|_, entry| !entry.deleted || entry.open_buckets > 0);
-            self.group_state_mut().advances.remove(&id);
+            self.borrower_mut().advances.remove(&id);
         }
     }
 
@@ -211,7 +215,7 @@ impl QuotaState {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let now = self.now;
-        let confirmed_reports = self.group_state_mut().confirmed_reports;
+        let confirmed_reports = self.borrower_mut().confirmed_reports;
         let before = self.current_availability(bucket);
         let borrowed = self.borrowed_mut(bucket);
         // A grant that arrives before the bucket's claim is confirmed belongs to an earlier lease on the same bucket.

@@ -4,7 +4,7 @@
 //! its *margin*. In a small limit, the margins of quiet nodes can be a large part, which stays unused while busy nodes
 //! refuse requests. A limit on requests therefore hands out the margins last.
 
-use super::shares::ShareDemand;
+use super::ShareDemand;
 use crate::unit::Amount;
 
 /// A demand is 110 % of the traffic, so one part in this many is margin.

@@ -40,7 +40,7 @@ const PARTITIONED_AFTER_MS: u64 = 4_000;
 
 /// A regional group's record of its exchange with the global quota state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupState {
+pub struct Borrower {
     /// The number of notices applied.
     pub notices_applied: u64,
     /// The report that the global quota state has not confirmed yet.
@@ -108,7 +108,7 @@ struct Recalled {
     keep: Amount,
 }
 
-impl GroupState {
+impl Borrower {
     /// Whether the next report is due. Only one report is pending at a time, and an urgent change does not wait for the
     /// interval.
     pub fn is_due(&self, now: Timestamp) -> bool {
@@ -165,26 +165,26 @@ impl QuotaState {
     /// Whether this is a regional quota state that has not received `budget` yet.
     pub fn awaits_budget(&self, budget: BudgetId) -> bool {
         // Budget IDs ascend, and `last_budget_id` holds the highest one that the group has received.
-        self.group_state().is_some() && budget.0 > self.accounts.last_budget_id
+        self.is_regional() && budget.0 > self.accounts.last_budget_id
     }
 
     /// Funds a new bucket with the advance, or with nothing if its window begins after the grant permit has ended. Does
     /// nothing in the global quota state.
     pub(in crate::quota_state) fn take_advance(&mut self, bucket: BucketIndex) {
         let advance = self.advance_of(bucket).amount;
-        let Some(group_state) = &mut self.regions.group_state else { return };
-        let advance = if self.accounts[bucket].window.start < group_state.until { advance } else { 0 };
+        let Some(borrower) = self.role.as_borrower_mut() else { return };
+        let advance = if self.accounts[bucket].window.start < borrower.until { advance } else { 0 };
         self.accounts.fund(bucket, advance, self.now);
-        group_state.buckets.insert(bucket, Borrowed { advance, ..Borrowed::default() });
-        group_state.changed.insert(bucket);
+        borrower.buckets.insert(bucket, Borrowed { advance, ..Borrowed::default() });
+        borrower.changed.insert(bucket);
     }
 
     /// The group's advance on a bucket. A bucket whose override is below the budget's limit has none.
     fn advance_of(&self, bucket_index: BucketIndex) -> Advance {
         let bucket = &self.accounts[bucket_index];
-        match self.group_state() {
-            Some(group_state) if !self.accounts.budgets[&bucket.budget].is_reduced(&bucket.key) => {
-                group_state.advance(bucket.budget)
+        match self.borrower() {
+            Some(borrower) if !self.accounts.budgets[&bucket.budget].is_reduced(&bucket.key) => {
+                borrower.advance(bucket.budget)
             }
             Some(_) | None => Advance::default(),
         }
@@ -194,7 +194,7 @@ impl QuotaState {
     /// override lowers the bucket's capacity: half the capacity gives half the advance.
     fn stock_level(&self, bucket: BucketIndex) -> Amount {
         let budget = self.accounts[bucket].budget;
-        let advance = self.group_state().map_or(0, |group_state| group_state.advance(budget).amount);
+        let advance = self.borrower().map_or(0, |borrower| borrower.advance(budget).amount);
         let bucket_capacity = base_capacity(self.accounts.rule_of(bucket));
         let budget_capacity = base_capacity(&self.accounts.budgets[&budget].budget);
         if bucket_capacity >= budget_capacity {
@@ -207,7 +207,7 @@ impl QuotaState {
 
     /// Queues a row for the next report.
     pub(in crate::quota_state) fn queue_row(&mut self, key: &RowKey, row: &Row) {
-        self.group_state_mut().rows.entry(key.clone()).or_default().merge(row);
+        self.borrower_mut().rows.entry(key.clone()).or_default().merge(row);
     }
 
     /// Refills a rolling bucket locally. Unless the bucket fills within seconds, this happens only while the group is
@@ -222,26 +222,26 @@ impl QuotaState {
         }
 
         let rate = self.advance_of(bucket_index).rate;
-        let Some(group_state) = &mut self.regions.group_state else { return };
+        let Some(borrower) = self.role.as_borrower_mut() else { return };
         let budget = self.accounts[bucket_index].budget;
         let Window::Rolling(rolling) = self.accounts.budgets[&budget].budget.window else { return };
-        let disconnected_at = group_state.confirmed_at.plus(DISCONNECTED_AFTER_MS);
-        if self.now <= disconnected_at || group_state.is_grant_permit_expired(self.now) {
+        let disconnected_at = borrower.confirmed_at.plus(DISCONNECTED_AFTER_MS);
+        if self.now <= disconnected_at || borrower.is_grant_permit_expired(self.now) {
             return;
         }
-        let Some(borrowed) = group_state.buckets.get_mut(&bucket_index) else { return };
-        let unrefilled = self.accounts[bucket_index].spent() - borrowed.spent - borrowed.refilled;
+        let Some(lease) = borrower.buckets.get_mut(&bucket_index) else { return };
+        let unrefilled = self.accounts[bucket_index].spent() - lease.spent - lease.refilled;
         let Some(progress) = self.accounts[bucket_index].progress_mut() else { return };
 
         // The time before the disconnection earns nothing, because the global quota state refilled for it.
         progress.upto = progress.upto.max(disconnected_at);
         let fresh = rolling.refill(rate, progress, self.now, unrefilled);
         self.accounts.add_supply(bucket_index, fresh);
-        borrowed.refilled += fresh;
+        lease.refilled += fresh;
 
         // What a disconnected group refills is for its own nodes, so a recall without a deadline no longer applies.
-        if fresh > 0 && borrowed.recalled.is_some_and(|recalled| recalled.until == Timestamp::NEVER) {
-            borrowed.recalled = None;
+        if fresh > 0 && lease.recalled.is_some_and(|recalled| recalled.until == Timestamp::NEVER) {
+            lease.recalled = None;
         }
     }
 
@@ -269,7 +269,7 @@ impl QuotaState {
 
     /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
     pub(in crate::quota_state) fn unrefilled(&self, bucket: BucketIndex) -> Amount {
-        let borrowed = self.group_state().and_then(|group_state| group_state.buckets.get(&bucket));
+        let borrowed = self.borrower().and_then(|borrower| borrower.buckets.get(&bucket));
         match borrowed {
             Some(borrowed) if self.accounts.is_rolling(bucket) => {
                 self.accounts[bucket].spent() - borrowed.spent - borrowed.refilled
@@ -280,14 +280,14 @@ impl QuotaState {
 
     /// In a regional quota state, adds a refill by the group or by one of its nodes to the next report.
     pub(in crate::quota_state) fn report_refilled(&mut self, bucket: BucketIndex, amount: Amount) {
-        if self.group_state().is_some() {
+        if self.is_regional() {
             self.borrowed_mut(bucket).refilled += amount;
         }
     }
 
     /// Includes a bucket in the next report, and makes that report due.
     pub(in crate::quota_state) fn mark_urgent(&mut self, bucket: BucketIndex) {
-        self.group_state_mut().urgent.insert(bucket);
+        self.borrower_mut().urgent.insert(bucket);
     }
 
     /// Marks a bucket as changed for the next report, and returns any surplus to the global quota state.
@@ -307,9 +307,9 @@ impl QuotaState {
         if self.restock_amount(bucket) > 0
             && self.current_availability(bucket).is_none_or(|availability| availability.soon > 0)
         {
-            self.group_state_mut().urgent.insert(bucket);
+            self.borrower_mut().urgent.insert(bucket);
         }
-        self.group_state_mut().changed.insert(bucket);
+        self.borrower_mut().changed.insert(bucket);
     }
 
     /// Withdraws up to `max` from the bucket, to be reported as returned. At least `keep` stays in the region, counting
@@ -325,7 +325,7 @@ impl QuotaState {
         let borrowed = self.borrowed_mut(bucket);
         borrowed.returned += amount;
         borrowed.returned_ever = borrowed.returned_ever.saturating_add(amount);
-        self.group_state_mut().urgent.insert(bucket);
+        self.borrower_mut().urgent.insert(bucket);
     }
 
     /// The part of a bucket that the group holds and has not leased to a node.
@@ -333,11 +333,7 @@ impl QuotaState {
         Amount::try_from(self.accounts.free(bucket)).unwrap_or(0)
     }
 
-    fn group_state_mut(&mut self) -> &mut GroupState {
-        self.regions.group_state.get_or_insert_default()
-    }
-
     fn borrowed_mut(&mut self, bucket: BucketIndex) -> &mut Borrowed {
-        self.group_state_mut().buckets.entry(bucket).or_default()
+        self.borrower_mut().buckets.entry(bucket).or_default()
     }
 }
