@@ -4,7 +4,7 @@ use tollgate_jepsen::machine_sim::{losses, wrong_clock};
 use tollgate_jepsen::sim::campaign::{Campaign, Churn};
 use tollgate_jepsen::sim::plan::Cluster;
 use tollgate_jepsen::{raft_sim, region_sim};
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state::Behavior;
 
 #[test]
 fn quota_runs_satisfy_every_property() {
@@ -42,5 +42,5 @@ fn regional_runs_satisfy_every_property() {
 #[test]
 fn a_lost_machine_and_a_wrong_clock_satisfy_every_property() {
     assert_eq!(losses::run(0, None), Ok(()));
-    assert_eq!(wrong_clock::run(0, TimeAhead::Runs), Ok(()));
+    assert_eq!(wrong_clock::run(0, Behavior::CURRENT), Ok(()));
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use tollgate_ratelimit::fault::PlantedFault;
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Window;
 
@@ -82,7 +82,7 @@ impl Run {
             network: Network::reliable(1, 20, Jitter::Slight),
             poll_interval_ms: 100,
             uses_shares: true,
-            time_ahead: TimeAhead::Runs,
+            behavior: quota_state::Behavior::CURRENT,
             detail: Detail::Full,
             ..Config::new(seed, NODE_REGIONS.to_vec())
         };

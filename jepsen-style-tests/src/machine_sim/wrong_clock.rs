@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state::Behavior;
 use tollgate_ratelimit::time::DAY_MS;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::{Period, Rolling, Window};
@@ -53,10 +53,9 @@ const MAX_LAG_MS: u64 = 1_000;
 /// Selects the sequence of random numbers for this scenario, which is independent of the world's sequences.
 const SEQUENCE: u64 = 12;
 
-/// Runs a seed until it ends or violates a property. `time_ahead` says how cluster time behaves while it is
-/// ahead of the leader's clock.
-pub fn run(seed: u64, time_ahead: TimeAhead) -> Result<(), Violation> {
-    let mut world = World::new(config(seed, time_ahead));
+/// Runs a seed until it ends or violates a property.
+pub fn run(seed: u64, behavior: Behavior) -> Result<(), Violation> {
+    let mut world = World::new(config(seed, behavior));
     schedule(&mut world, &mut Rng::new(seed, SEQUENCE));
 
     // The arrival time of each admitted request.
@@ -84,11 +83,11 @@ pub fn run(seed: u64, time_ahead: TimeAhead) -> Result<(), Violation> {
 }
 
 /// One region without a group, because a cluster with groups cannot be rewound.
-fn config(seed: u64, time_ahead: TimeAhead) -> Config {
+fn config(seed: u64, behavior: Behavior) -> Config {
     let mut config = Config {
         network: Network::reliable(1, 1, Jitter::Slight),
         poll_interval_ms: 50,
-        time_ahead,
+        behavior,
         ..Config::new(seed, vec![0; NODES])
     };
     let rolling = Window::Rolling(Rolling { period_ms: 10_000, burst: LIMIT_PER_10_S });

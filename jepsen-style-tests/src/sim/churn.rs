@@ -4,7 +4,7 @@
 //! sessions as inactive (*fences* them) and forfeits their leases (*writes them off*). In half of the plans, an
 //! operator also returns the forfeited amounts to their budgets.
 
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state::Behavior;
 
 use super::plan::{Plan, Planned};
 use crate::world::config::Version;
@@ -49,5 +49,5 @@ pub(super) fn add(plan: &mut Plan) {
     // Write-offs exist only in the current data format. In that format, cluster time also keeps running while it is
     // ahead of the leader's clock.
     plan.config.version = Version::Current;
-    plan.config.time_ahead = TimeAhead::Runs;
+    plan.config.behavior = Behavior::CURRENT;
 }

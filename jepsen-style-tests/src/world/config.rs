@@ -1,7 +1,7 @@
 //! The parameters of a world. A scenario starts from [`Config::new`] and states how its cluster differs.
 
 use tollgate_ratelimit::overrides::Definition;
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state::{Behavior, OldRule};
 use tollgate_ratelimit::time::{DAY_MS, Timestamp};
 
 use super::provider::CapacityConfig;
@@ -40,8 +40,8 @@ pub struct Config {
     pub stop_timeout_ms: Option<u64>,
     /// The behavior to simulate.
     pub version: Version,
-    /// What cluster time does while it is ahead of the leader's clock.
-    pub time_ahead: TimeAhead,
+    /// The old rules that the quota states follow.
+    pub behavior: Behavior,
     /// How much of the machines is simulated.
     pub detail: Detail,
 }
@@ -142,7 +142,7 @@ impl Config {
             first_lease_factor: 1,
             stop_timeout_ms: None,
             version: Version::Current,
-            time_ahead: TimeAhead::Stops,
+            behavior: Behavior::CURRENT.with(OldRule::TimeStopsWhileAhead),
             detail: Detail::Light,
         }
     }

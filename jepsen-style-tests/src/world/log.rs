@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use tollgate_ratelimit::QuotaState;
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state::Behavior;
 use tollgate_ratelimit::quota_state::command::{Batch, Command, NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::Applied;
 use tollgate_ratelimit::time::Timestamp;
@@ -39,7 +39,7 @@ pub struct Log {
     /// Each node's region. Snapshots do not store this, so a restored replica has to be told again.
     node_regions: BTreeMap<NodeId, String>,
     /// Snapshots do not store this setting either.
-    time_ahead: TimeAhead,
+    behavior: Behavior,
     /// Whether the last leader has failed and the next one is not elected yet.
     pub(super) is_electing: bool,
     /// The offset of the leader's clock.
@@ -89,10 +89,7 @@ impl Log {
         // The argument of `QuotaState::new` only seeds a hash index. The replicas must agree although it differs.
         let replica = |seed| {
             let mut quota_state = QuotaState::new(seed);
-            quota_state.set_time_ahead(config.time_ahead);
-            quota_state.set_renews_shared_sessions(true);
-            quota_state.set_grants_margins_last(true);
-            quota_state.set_keeps_top_ups(true);
+            quota_state.set_behavior(config.behavior);
             quota_state
         };
         let follower = match config.detail {
@@ -106,7 +103,7 @@ impl Log {
             applied: 0,
             follower,
             node_regions: BTreeMap::new(),
-            time_ahead: config.time_ahead,
+            behavior: config.behavior,
             is_electing: false,
             skew_ms: 0,
             inbox: Vec::new(),
@@ -192,10 +189,7 @@ impl Log {
         let Some(follower) = &mut self.follower else { return Ok(()) };
         follower.quota_state = restore(&snapshot(&follower.quota_state))?;
         follower.quota_state.set_node_regions(self.node_regions.clone());
-        follower.quota_state.set_time_ahead(self.time_ahead);
-        follower.quota_state.set_renews_shared_sessions(true);
-        follower.quota_state.set_grants_margins_last(true);
-        follower.quota_state.set_keeps_top_ups(true);
+        follower.quota_state.set_behavior(self.behavior);
         Ok(())
     }
 

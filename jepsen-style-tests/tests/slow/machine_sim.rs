@@ -2,7 +2,7 @@
 
 use tollgate_jepsen::machine_sim::{losses, wrong_clock};
 use tollgate_ratelimit::fault::PlantedFault;
-use tollgate_ratelimit::quota_state::TimeAhead;
+use tollgate_ratelimit::quota_state::{Behavior, OldRule};
 
 #[test]
 fn a_lost_node_forfeits_only_what_its_traffic_explains() {
@@ -23,12 +23,12 @@ fn leases_that_are_sized_by_the_limit_are_detected() {
 #[test]
 fn a_wrong_clock_stops_no_rate_limit_and_reopens_no_window() {
     for seed in 0..6 {
-        assert_eq!(wrong_clock::run(seed, TimeAhead::Runs), Ok(()), "seed {seed}");
+        assert_eq!(wrong_clock::run(seed, Behavior::CURRENT), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 fn time_that_stands_still_is_detected() {
-    let violation = wrong_clock::run(0, TimeAhead::Stops).unwrap_err();
+    let violation = wrong_clock::run(0, Behavior::CURRENT.with(OldRule::TimeStopsWhileAhead)).unwrap_err();
     assert_eq!(violation.property, "rate limits keep serving", "{violation}");
 }

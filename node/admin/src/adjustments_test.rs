@@ -6,6 +6,7 @@ use serde_json::json;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
 use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, NodeId, SessionId, Target};
 use tollgate_ratelimit::quota_state::limits::{MAX_ADJUSTMENTS, MAX_NAME_BYTES};
+use tollgate_ratelimit::quota_state::{Behavior, OldRule};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
@@ -44,7 +45,6 @@ fn spends(budget: u32, key: &str) -> Item {
 /// Returns a quota state with 30 spent in `a/all`, and 30 each by alice and bob in `a/each`.
 fn quota_state() -> QuotaState {
     let mut quota_state = QuotaState::new(1);
-    quota_state.set_keeps_top_ups(true);
     let items = vec![spends(1, ""), spends(2, "alice"), spends(2, "bob")];
     let commands = [
         Command::SetBudget(Box::new(budget("a/all", Unit::TotalTokens, Vec::new()))),
@@ -236,7 +236,7 @@ fn a_refund_may_have_the_id_of_its_payment() {
 #[test]
 fn top_ups_of_data_format_9_can_be_taken_back_after_the_upgrade() {
     let mut quota_state = quota_state();
-    quota_state.set_keeps_top_ups(false);
+    quota_state.set_behavior(Behavior::CURRENT.with(OldRule::TopUpsNotKept));
     let mut old = |request| submit(&mut quota_state, IdFormat::MarkedTopUps, request);
     assert_eq!(old(request("give", "alice", Some(50), "logged")), Ok(50));
     assert!(old(request("take back", "alice", None, "logged")).unwrap_err().contains("use a new"));
@@ -244,7 +244,7 @@ fn top_ups_of_data_format_9_can_be_taken_back_after_the_upgrade() {
     assert_eq!(old(request("give", "bob", Some(70), &"x".repeat(MAX_NAME_BYTES))), Ok(70));
 
     quota_state.recover_top_ups();
-    quota_state.set_keeps_top_ups(true);
+    quota_state.set_behavior(Behavior::CURRENT);
     let mut new = |request| submit(&mut quota_state, IdFormat::ByKind, request);
     assert_eq!(new(request("give", "alice", Some(50), "logged")), Ok(0));
     assert_eq!(new(request("take back", "alice", None, "logged")), Ok(-50));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use tollgate_admin_types::backends::{SwitchRequest, SwitchResult};
 use tollgate_admin_types::error::ApiError;
+use tollgate_cluster::formats;
 use tollgate_config::entry::ResourceMap;
 use tollgate_config::{ActiveConfig, disabled};
 use tollgate_crds::{ResourceName, Rule, Snapshot};
@@ -14,8 +15,6 @@ use super::change::{ChangeOptions, ChangeRequest, change};
 use super::reply::{Json, JsonResult};
 use super::revocation;
 
-/// The first data format whose nodes know of disabled backends.
-const SINCE_FORMAT: u32 = 9;
 /// How many routes an error names.
 const MAX_NAMED_ROUTES: usize = 5;
 
@@ -53,7 +52,7 @@ async fn switch(
             node.name
         ));
     }
-    if disabled && !admin.store.has_format(SINCE_FORMAT) {
+    if disabled && !admin.store.has_format(formats::DISABLED_BACKENDS) {
         warnings.push("nodes of an earlier release use the backend until they are upgraded".to_owned());
     }
     Ok(Json(SwitchResult { backend: backend.to_string(), disabled, warnings }))

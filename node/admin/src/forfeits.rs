@@ -6,8 +6,8 @@
 use tollgate_admin_types::budgets::{ReturnForfeitsRequest, ReturnedForfeit, ReturnedForfeits};
 use tollgate_admin_types::error::ApiError;
 use tollgate_cluster::clock;
+use tollgate_cluster::formats;
 use tollgate_cluster::state::Proposal;
-use tollgate_cluster::state::quota::FORFEITS_FORMAT;
 use tollgate_ledger::survey::forfeited;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::money::format_usd;
@@ -28,8 +28,9 @@ pub(super) async fn give_back(
     let member = &admin.gateway.member;
     let replica = member.node.replica();
     catch_up(member).await.map_err(ApiError::unavailable)?;
-    if !replica.with_state(|state| state.has_format(FORFEITS_FORMAT)) {
-        let reason = format!("this needs data format {FORFEITS_FORMAT}: finish upgrading all nodes first");
+    if !replica.with_state(|state| state.has_format(formats::UNDO_FORFEITS)) {
+        let reason =
+            format!("this needs data format {}: finish upgrading all nodes first", formats::UNDO_FORFEITS);
         return Err(ApiError::conflict(reason));
     }
     let selected = match &request.budget {

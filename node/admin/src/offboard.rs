@@ -9,6 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::json;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::offboard::{Credentials, OffboardRequest, OffboardResult};
+use tollgate_cluster::formats;
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::created_keys::{ConsumerManifest, KeyOrigin, ORIGINS};
 use tollgate_config::entry::{ResourceMap, Source};
@@ -28,8 +29,6 @@ use super::{Admin, keys, revocation, selection};
 
 pub(super) const PATH: &str = "/v1/users/offboard";
 const MAX_USER_BYTES: usize = 256;
-/// The first data format in which nodes know the offboarding record. Until then, older nodes ignore it.
-const SINCE_FORMAT: u32 = 8;
 
 /// Handles `/v1/users/offboard`.
 pub(super) async fn offboard(
@@ -85,7 +84,7 @@ pub(super) async fn offboard(
     if !is_known && warnings.is_empty() && credentials.is_empty() {
         warnings.push(matches_nobody(&admin.gateway.config.latest().snapshot, user));
     }
-    if !admin.store.has_format(SINCE_FORMAT) {
+    if !admin.store.has_format(formats::OFFBOARDING) {
         warnings.push(
             "nodes of an earlier release accept the user's sessions and JWTs until they are upgraded"
                 .to_owned(),

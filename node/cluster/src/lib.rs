@@ -27,6 +27,7 @@ mod critical;
 mod disk_probe;
 mod duplicate;
 pub mod engine;
+pub mod formats;
 pub mod gossip;
 pub mod identity;
 pub mod keyring;

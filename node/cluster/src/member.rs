@@ -11,11 +11,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::disk_probe::DiskProbe;
+use crate::formats;
 use crate::gossip::view::ServingState;
 use crate::identity::directory::REMOVED_MARKER;
 use crate::run::{Node, Reference, Wallets};
 use crate::state::nodes::NodeRemoval;
-use crate::state::presence::{self, PresenceChange};
+use crate::state::presence::PresenceChange;
 use crate::state::{Applied, Proposal};
 use crate::transport::{CallError, Refusal};
 use crate::wallet::clock;
@@ -124,10 +125,9 @@ impl Member {
     /// Whether this node may give clients the gateway's own IDs for objects that a provider stores. All nodes must be
     /// able to read those IDs, which they are from the cluster's data format 5.
     pub fn issues_object_ids(&self) -> bool {
-        const SINCE_FORMAT: u32 = 5;
         self.node
             .replica()
-            .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT))
+            .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= formats::OBJECT_IDS))
     }
 
     /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter, and no other node can
@@ -260,7 +260,7 @@ impl Member {
     /// Tells the cluster that this node stops with nothing left to report, so that its absence raises no alert.
     async fn record_stop(&self) {
         let Some(run) = self.node.claim.run() else { return };
-        let has_format = self.node.replica().with_state(|state| state.has_format(presence::SINCE_FORMAT));
+        let has_format = self.node.replica().with_state(|state| state.has_format(formats::NODE_EXPIRY));
         if !has_format || !self.node.has_presumed_quorum() {
             return;
         }

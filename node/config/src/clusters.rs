@@ -14,11 +14,6 @@ use serde::{Deserialize, Serialize};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::GatewayPorts;
 
-/// The data format from which the store may contain the registry and the objects of further clusters.
-pub(crate) const SINCE_FORMAT: u32 = 5;
-/// The data format from which the registry may have `gateway_ports`. An earlier release would drop them when it writes
-/// the registry.
-pub const GATEWAY_PORTS_FORMAT: u32 = 8;
 /// Separates the API group from the cluster's number in the key of a local object.
 const CLUSTER_SEPARATOR: char = '@';
 const DEFAULT_NAME: &str = "default";

@@ -9,9 +9,6 @@ use super::entry::ResourceMap;
 use super::fail_closed::CONSUMER;
 use super::plan::Change;
 
-/// The data format from which every node keeps the number when it rewrites an entry.
-pub(super) const SINCE_FORMAT: u32 = 8;
-
 /// Returns the identity of a resource after a change, or 0 for none. An existing resource keeps its identity. A new
 /// Consumer gets one only if `secret` is given.
 pub(super) fn assign(

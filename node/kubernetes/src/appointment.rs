@@ -10,13 +10,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tollgate_cluster::formats;
 use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::Store;
-use tollgate_config::clusters::{Applicant, ClusterNumber, GATEWAY_PORTS_FORMAT, Registry};
+use tollgate_config::clusters::{Applicant, ClusterNumber, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
 
 use super::client::ClusterIdError;
@@ -176,7 +177,7 @@ impl Registration {
         });
         let is_config_watcher =
             next.clusters.get(&next.config).is_some_and(|one| one.watcher == Some(member.node.id()));
-        if is_config_watcher && self.shared.store.has_format(GATEWAY_PORTS_FORMAT) {
+        if is_config_watcher && self.shared.store.has_format(formats::GATEWAY_PORTS) {
             services::assign_ports(&mut next, options.service_per_gateway.as_ref(), view);
         }
         next

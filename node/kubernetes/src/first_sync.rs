@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use tollgate_cluster::formats;
 use tollgate_config::store::{StoreView, StoreWriteError};
 
 use super::appointment::Appointment;
 use super::mirror::is_mirrored;
 use super::{POLL_INTERVAL, STORE_TIMEOUT, Shared};
 
-/// The data format from which every watcher records its first sync.
-const SINCE_FORMAT: u32 = 9;
 /// How often a waiting node checks that its API server is still reachable.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a node waits without a leader. Nodes that restart together find each other within this time.
@@ -37,7 +36,7 @@ async fn until_current(shared: &Shared) {
         let is_over = if shared.store.has_caught_up() {
             // The active configuration counts, because the store may be ahead of it.
             let active = shared.config.latest();
-            let may_lack_record = !shared.store.has_format(SINCE_FORMAT);
+            let may_lack_record = !shared.store.has_format(formats::FIRST_SYNC);
             may_lack_record || (active.revision > 0 && is_current(shared, &active.view))
         } else {
             started.elapsed() >= MAX_PARTITIONED_WAIT && shared.store.is_partitioned()
@@ -87,7 +86,7 @@ pub(super) async fn record(shared: &Shared, appointment: Appointment) -> Result<
     if let Some(cluster) = registry.clusters.get_mut(&appointment.cluster()) {
         cluster.synced_by = Some((node.id(), node.identity().incarnation()));
     }
-    if !is_watcher || registry == view.registry || !shared.store.has_format(SINCE_FORMAT) {
+    if !is_watcher || registry == view.registry || !shared.store.has_format(formats::FIRST_SYNC) {
         return Ok(());
     }
     let store = Arc::clone(&shared.store);

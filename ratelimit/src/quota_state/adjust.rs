@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry::{Occupied, Vacant};
 
 use super::accounts::BucketIndex;
 use super::command::{Adjustment, BucketAdjustment};
+use super::legacy::OldRule;
 use super::limits::{MAX_ADJUSTMENT_CHANGES, MAX_ADJUSTMENTS, MAX_BUCKETS, MAX_NAME_BYTES, MAX_REASON_BYTES};
 use super::outcome::{LeaseNotification, Outcome, Rejected};
 use super::{AppliedAdjustment, QuotaState};
@@ -54,8 +55,7 @@ impl QuotaState {
     }
 
     fn validate_adjustment(&self, entry: &Adjustment) -> Result<(), Rejected> {
-        // Before data format 10, the suffix counts towards the length.
-        let id = if self.keeps_top_ups { entry.given_id() } else { &entry.id };
+        let id = if self.behavior.has(OldRule::TopUpsNotKept) { &entry.id } else { entry.given_id() };
         for (field, text, max) in [
             ("id", id, MAX_NAME_BYTES),
             ("by", entry.by.as_str(), MAX_NAME_BYTES),

@@ -7,42 +7,15 @@
 use super::QuotaState;
 use super::accounts::{BucketIndex, BudgetEntry};
 use super::command::SessionId;
-use super::limits::MAX_BUDGETS;
+use super::legacy::OldRule;
 use super::outcome::{LeaseNotification, Outcome, Rejected};
 use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, PlantedFault};
 use crate::overrides::{self, BucketLimit, Overrides};
 use crate::time::Timestamp;
-use crate::unit::Amount;
 use crate::window::Window;
 
-/// What a change of capacity does to a rolling bucket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Resizing {
-    /// The bucket keeps its spend.
-    #[default]
-    KeepsSpend,
-    /// The bucket keeps its unspent amount, unless its override changes. This is the effect up to data format 7, which
-    /// every member must reproduce for the log entries that released versions apply too.
-    KeepsContent,
-}
-
 impl QuotaState {
-    /// Sets how buckets are resized, which depends on the cluster's data format. Snapshots do not store it.
-    pub const fn set_resizing(&mut self, resizing: Resizing) {
-        self.resizing = resizing;
-    }
-    /// The max number of budgets.
-    pub fn max_budgets(&self) -> usize {
-        self.max_budgets.unwrap_or(MAX_BUDGETS)
-    }
-
-    /// Sets the max number of budgets. It depends on the cluster's data format, so that members of different releases
-    /// refuse the same budgets. Snapshots do not store it.
-    pub const fn set_max_budgets(&mut self, max: usize) {
-        self.max_budgets = Some(max);
-    }
-
     /// Checks whether the budget with the same name can be updated to `new`. Always succeeds if that budget is absent
     /// or retired, because an incompatible retired budget is deleted first.
     pub fn check_update(&self, new: &Budget) -> Result<(), Rejected> {
@@ -148,13 +121,13 @@ impl QuotaState {
             }
             let old_override = old_overrides.get(&self.accounts[bucket].key);
             let old_limit = old_override.copied().unwrap_or(old_default);
-            if self.resizing == Resizing::KeepsSpend {
+            if self.behavior.has(OldRule::ResizeKeepsContent) {
+                self.resize_keeping_content(bucket, old_limit.capacity, old_override, overrides);
+            } else {
                 // A rolling bucket keeps its spend, so its unspent amount changes along with its capacity. `old_rule`
                 // is reused for every bucket, and is given this bucket's old limit here.
                 old_limit.apply_to(&mut old_rule);
                 self.accounts.resize(bucket, &old_rule, self.now);
-            } else {
-                self.resize_in_format_7(bucket, old_limit.capacity, old_override, overrides);
             }
             self.limit_changed(bucket, notifications);
             // A rolling bucket without leases closes when it is full, and that time has changed.
@@ -162,26 +135,6 @@ impl QuotaState {
         }
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
-    }
-
-    /// Fits a rolling bucket to its new capacity as data formats up to 7 do. The bucket keeps its unspent amount, and
-    /// only loses what exceeds a lower capacity. That amount follows the capacity only if the bucket's own override has
-    /// changed.
-    fn resize_in_format_7(
-        &mut self,
-        bucket_index: BucketIndex,
-        old_capacity: Amount,
-        old_override: Option<&BucketLimit>,
-        new_overrides: &Overrides,
-    ) {
-        let bucket = &mut self.accounts.buckets[bucket_index];
-        let Some(entry) = self.accounts.budgets.get(&bucket.budget) else { return };
-        let rule = entry.rule(&bucket.key);
-        if old_override == new_overrides.get(&bucket.key) {
-            bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
-        } else {
-            bucket.resize(rule, old_capacity);
-        }
     }
 
     /// Recalls leases if the bucket is overdrawn. Otherwise notifies denied sessions that more is available.

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::QuotaState;
 use super::accounts::BucketIndex;
 use super::command::SessionId;
+use super::legacy::OldRule;
 use super::limits::{MAX_JOB_PARTS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
 use super::outcome::{LeaseNotification, Rejected};
 use super::rows::{Row, RowKey};
@@ -107,24 +108,7 @@ impl Jobs {
     }
 }
 
-/// What happens to a job's refund if its bucket was closed and then reopened, because a regional group reported spend
-/// late. The job's reservation is then in the window's closed total, not in the reopened bucket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LateRefunds {
-    /// The part of the refund that exceeds the reopened bucket's spend lowers the window's closed total.
-    #[default]
-    Recorded,
-    /// That part is dropped. This is the effect up to data format 8, which every member must reproduce for the log
-    /// entries that released versions apply too.
-    Dropped,
-}
-
 impl QuotaState {
-    /// Sets how late refunds are handled, which depends on the cluster's data format. Snapshots do not store it.
-    pub const fn set_late_refunds(&mut self, late_refunds: LateRefunds) {
-        self.late_refunds = late_refunds;
-    }
-
     /// The jobs.
     pub const fn jobs(&self) -> &Jobs {
         &self.jobs
@@ -303,10 +287,10 @@ impl QuotaState {
     }
 
     /// Refunds to the window's closed total the part of `unused` that exceeds the open bucket's spend. There is such a
-    /// part if the bucket was closed and reopened; see [`LateRefunds`].
+    /// part if the bucket was closed, and then reopened because a regional group reported spend late.
     fn refund_if_reopened(&mut self, bucket: BucketIndex, part: &JobPart, unused: Amount) {
         let beyond_bucket = unused.saturating_sub(self.accounts.refundable(bucket));
-        if self.late_refunds == LateRefunds::Recorded
+        if !self.behavior.has(OldRule::LateRefundsDropped)
             && let Some(entry) = self.accounts.budgets.get_mut(&part.bucket.budget)
         {
             entry.refund_closed(part.start, beyond_bucket);

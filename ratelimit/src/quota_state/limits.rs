@@ -2,8 +2,6 @@
 
 /// Max budgets. Deleted budgets are kept while there is capacity.
 pub const MAX_BUDGETS: usize = 500_000;
-/// Max budgets before data format 8.
-pub const FORMER_MAX_BUDGETS: usize = 10_000;
 /// Max open buckets. That many take about 1 GB of memory. Lower in tests, which reach the limit.
 pub const MAX_BUCKETS: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
 /// Max open leases.

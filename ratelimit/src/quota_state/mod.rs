@@ -31,6 +31,7 @@ mod exact;
 mod forfeits;
 mod grant;
 pub mod jobs;
+mod legacy;
 pub mod limits;
 mod open;
 pub mod outcome;
@@ -68,10 +69,9 @@ use crate::budget::{Budget, BudgetId};
 use crate::time::Timestamp;
 
 pub use accounts::{ClosedWindow, Violation};
-pub use define::Resizing;
+pub use legacy::{Behavior, OldRule};
 pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
 pub use snapshot::{QuotaStateRestorer, RestoreError, SECTIONS};
-pub use timeline::TimeAhead;
 pub use top_ups::{AdjustmentKind, TopUps};
 pub use view::{BucketView, LeaseView};
 
@@ -86,15 +86,7 @@ pub struct QuotaState {
     forfeits: Forfeits,
     /// By bucket, the top-ups that were not taken back.
     top_ups: BTreeMap<BucketIndex, TopUps>,
-    /// This and the next five fields select behavior that depends on the cluster's data format.
-    resizing: Resizing,
-    late_refunds: jobs::LateRefunds,
-    time_ahead: TimeAhead,
-    renews_shared_sessions: bool,
-    grants_margins_last: bool,
-    keeps_top_ups: bool,
-    /// See `set_max_budgets`.
-    max_budgets: Option<usize>,
+    behavior: Behavior,
     sessions: BTreeMap<SessionId, Session>,
     /// The highest session ID issued so far. The next session gets this plus 1.
     last_session_id: u32,
@@ -104,8 +96,7 @@ pub struct QuotaState {
     adjustments: VecDeque<AppliedAdjustment>,
     role: Role,
     reserves: Reserves,
-    /// The settings of regional quota, which are set once the cluster has data format 4. Until then, commands have the
-    /// effects that they have in format 3, because released versions apply the same log.
+    /// The settings of regional quota. `None` in data format 3.
     rules: Option<Rules>,
     shares: Shares,
     jobs: Jobs,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::accounts::{BucketIndex, LeaseIndex, Recall};
 use super::command::Command;
+use super::legacy::OldRule;
 use super::outcome::{Outcome, Rejected};
 use super::timeline::SkippedBucket;
 use super::{ClosedWindow, QuotaState};
@@ -61,7 +62,7 @@ impl QuotaState {
         for (name, totals) in future_buckets {
             self.charge_current_window(&name, &totals);
         }
-        if self.keeps_top_ups {
+        if !self.behavior.has(OldRule::TopUpsNotKept) {
             self.recover_top_ups();
         }
         self.reschedule_checks();

@@ -20,9 +20,7 @@ fn daily() -> Window {
 }
 
 fn cluster(window: Window) -> Harness {
-    let mut harness = Harness::new(budget(100, window), 1);
-    harness.quota_state.set_time_ahead(TimeAhead::Runs);
-    harness
+    Harness::new(budget(100, window), 1)
 }
 
 /// Spends `amount` from a new lease, and returns what was granted.
@@ -65,7 +63,8 @@ fn a_small_lead_disappears_by_itself() {
 
 #[test]
 fn older_formats_wait_for_the_clock() {
-    let mut harness = Harness::new(budget(100, Window::Lifetime), 1);
+    let mut harness = cluster(Window::Lifetime);
+    harness.quota_state.set_behavior(Behavior::CURRENT.with(OldRule::TimeStopsWhileAhead));
     for at_s in [WRONG_S, NOON_S, NOON_S + 1, NOON_S + 2] {
         harness.apply(at_s, &Command::Tick);
     }

@@ -245,10 +245,7 @@ impl QuotaState {
             if let Some(session) = self.sessions.get_mut(&id) {
                 session.status = SessionStatus::Fenced;
             }
-            // Regional groups keep their leases. So do nodes before data format 4, because older versions apply the
-            // same log and must reach the same state.
-            let has_format_4 = self.rules.is_some();
-            if has_format_4 && !self.is_group(id) {
+            if !self.follows_format_3() && !self.is_group(id) {
                 self.forfeit_rolling(id);
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {

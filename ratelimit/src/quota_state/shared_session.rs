@@ -12,22 +12,18 @@
 
 use super::QuotaState;
 use super::accounts::BucketIndex;
+use super::legacy::OldRule;
 use super::outcome::LeaseNotification;
 
 /// How long the nodes have to answer a recall before the session is checked again.
 const RECHECK_MS: u64 = 1_000;
 
 impl QuotaState {
-    /// Selects whether shared sessions are renewed, which depends on the cluster's data format.
-    pub const fn set_renews_shared_sessions(&mut self, renews: bool) {
-        self.renews_shared_sessions = renews;
-    }
-
     /// The idle timeout of a bucket, if it is a shared session that is renewed. A rolling bucket refills instead.
     pub(super) fn shared_session_idle_ms(&self, bucket_index: BucketIndex) -> Option<u64> {
         let bucket = &self.accounts[bucket_index];
         let is_rolling = bucket.has_supply();
-        if !self.renews_shared_sessions || self.is_regional() || is_rolling {
+        if self.behavior.has(OldRule::SharedSessionsNotRenewed) || self.is_regional() || is_rolling {
             return None;
         }
         let budget = self.budget_by_id(bucket.budget)?;

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
+use super::legacy::OldRule;
 use super::limits::MAX_BUCKETS;
 use super::{ClosedWindow, QuotaState};
 use crate::budget::BucketName;
@@ -26,16 +27,6 @@ const MIN_JUMP_MS: u64 = 2 * 60_000;
 const MAX_STEP_MS: u64 = 3_000;
 /// Time that is ahead runs slower than the leader's clock by one part in this many.
 const SLOWDOWN_DIVISOR: u64 = 20;
-
-/// What cluster time does while it is ahead of the leader's clock.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TimeAhead {
-    /// It stands still until the clock has caught up. This is the behavior before data format 9.
-    #[default]
-    Stops,
-    /// It keeps running, and can be rewound.
-    Runs,
-}
 
 /// The state for times at which a clock was wrong. It is empty otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,11 +106,6 @@ impl Timeline {
 }
 
 impl QuotaState {
-    /// Sets what time does while it is ahead, which depends on the cluster's data format. Snapshots do not store it.
-    pub const fn set_time_ahead(&mut self, time_ahead: TimeAhead) {
-        self.time_ahead = time_ahead;
-    }
-
     /// Sets the time at which `command` is applied. `stamp` is the leader's clock.
     pub(super) fn advance_time(&mut self, command: &Command, stamp: Timestamp) {
         // The simulator plants this bug to prove that it detects it. It is never planted in production.
@@ -128,7 +114,7 @@ impl QuotaState {
             return;
         }
         // A regional group needs no recovery, because it is replaced if its time is ahead.
-        if self.time_ahead == TimeAhead::Stops || self.is_regional() {
+        if self.behavior.has(OldRule::TimeStopsWhileAhead) || self.is_regional() {
             self.now = self.now.max(stamp);
             return;
         }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::QuotaState;
 use super::accounts::BucketIndex;
 use super::command::{Adjustment, BucketAdjustment};
+use super::legacy::OldRule;
 use super::limits::MAX_TOP_UP_OPERATORS;
 use super::outcome::Rejected;
 use crate::budget::{BudgetId, Key};
@@ -98,15 +99,13 @@ impl TopUps {
 }
 
 impl QuotaState {
-    /// Selects whether buckets keep their top-ups, which depends on the cluster's data format.
-    pub const fn set_keeps_top_ups(&mut self, keeps: bool) {
-        self.keeps_top_ups = keeps;
-    }
-
     /// The top-ups of a budget's open buckets in the window that begins at `start`.
     pub fn top_ups(&self, budget: BudgetId, start: Timestamp) -> BTreeMap<&Key, TopUps> {
-        let all =
-            if self.keeps_top_ups { Cow::Borrowed(&self.top_ups) } else { Cow::Owned(self.infer_top_ups()) };
+        let all = if self.behavior.has(OldRule::TopUpsNotKept) {
+            Cow::Owned(self.infer_top_ups())
+        } else {
+            Cow::Borrowed(&self.top_ups)
+        };
         let mut found = BTreeMap::new();
         for (bucket_index, top_ups) in all.iter() {
             let bucket = &self.accounts[*bucket_index];
@@ -126,39 +125,6 @@ impl QuotaState {
                 *kept = inferred;
             }
         }
-    }
-
-    /// Records one change of an adjustment to a bucket.
-    pub(super) fn record_top_up(
-        &mut self,
-        bucket: BucketIndex,
-        entry: &Adjustment,
-        change: &BucketAdjustment,
-    ) {
-        if !self.keeps_top_ups || !entry.changes_top_ups(change) {
-            return;
-        }
-        let top_ups = self.top_ups.entry(bucket).or_default();
-        top_ups.add(&entry.by, change.amount);
-        if top_ups.total == 0 {
-            self.top_ups.remove(&bucket);
-        }
-    }
-
-    /// Rejects a take-back of more than a bucket's top-ups. Two concurrent ones would otherwise both apply.
-    pub(super) fn validate_take_back(&self, entry: &Adjustment) -> Result<(), Rejected> {
-        if !self.keeps_top_ups || entry.kind() != Some(AdjustmentKind::TakeBack) {
-            return Ok(());
-        }
-        for change in &entry.buckets {
-            let current = self.current_window(&change.bucket)?.start;
-            let bucket = self.accounts.find(&change.bucket, change.window.unwrap_or(current));
-            let total = bucket.and_then(|bucket| self.top_ups.get(&bucket)).map_or(0, TopUps::total);
-            if change.amount < -total {
-                return Err(Rejected::invalid("amount", "at most what is left of the top-ups"));
-            }
-        }
-        Ok(())
     }
 
     /// The top-ups by bucket, as far as the log of adjustments and the balances show them.
@@ -185,5 +151,38 @@ impl QuotaState {
         }
         all.retain(|_, top_ups| top_ups.total > 0);
         all
+    }
+
+    /// Records one change of an adjustment to a bucket.
+    pub(super) fn record_top_up(
+        &mut self,
+        bucket: BucketIndex,
+        entry: &Adjustment,
+        change: &BucketAdjustment,
+    ) {
+        if self.behavior.has(OldRule::TopUpsNotKept) || !entry.changes_top_ups(change) {
+            return;
+        }
+        let top_ups = self.top_ups.entry(bucket).or_default();
+        top_ups.add(&entry.by, change.amount);
+        if top_ups.total == 0 {
+            self.top_ups.remove(&bucket);
+        }
+    }
+
+    /// Rejects a take-back of more than a bucket's top-ups. Two concurrent ones would otherwise both apply.
+    pub(super) fn validate_take_back(&self, entry: &Adjustment) -> Result<(), Rejected> {
+        if self.behavior.has(OldRule::TopUpsNotKept) || entry.kind() != Some(AdjustmentKind::TakeBack) {
+            return Ok(());
+        }
+        for change in &entry.buckets {
+            let current = self.current_window(&change.bucket)?.start;
+            let bucket = self.accounts.find(&change.bucket, change.window.unwrap_or(current));
+            let total = bucket.and_then(|bucket| self.top_ups.get(&bucket)).map_or(0, TopUps::total);
+            if change.amount < -total {
+                return Err(Rejected::invalid("amount", "at most what is left of the top-ups"));
+            }
+        }
+        Ok(())
     }
 }

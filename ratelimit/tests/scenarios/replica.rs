@@ -21,7 +21,7 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) fn new() -> Self {
         Self {
-            quota_state: empty(1),
+            quota_state: QuotaState::new(1),
             log: Vec::new(),
             nudges: Vec::new(),
             lease_names: BTreeMap::new(),
@@ -32,7 +32,7 @@ impl Replica {
     /// Checks that a member that applies the same commands has the same bytes, and so does a restored snapshot.
     pub(crate) fn check_bytes(&self) -> Result<(), String> {
         let bytes = written(&self.quota_state)?;
-        let mut other = empty(2);
+        let mut other = QuotaState::new(2);
         for (command, stamp) in &self.log {
             other.apply(command, *stamp);
         }
@@ -53,11 +53,4 @@ pub(crate) fn written(quota_state: &QuotaState) -> Result<Vec<u8>, String> {
 pub(crate) fn restored(bytes: &[u8]) -> Result<QuotaState, String> {
     let mut reader = snapshot::Reader::begin(bytes).map_err(|error| format!("{error:?}"))?;
     QuotaState::read(&mut reader, 3).map_err(|error| format!("{error:?}"))
-}
-
-/// An empty quota state whose buckets keep their top-ups.
-fn empty(seed: u64) -> QuotaState {
-    let mut quota_state = QuotaState::new(seed);
-    quota_state.set_keeps_top_ups(true);
-    quota_state
 }

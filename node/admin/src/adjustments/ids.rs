@@ -1,15 +1,12 @@
 //! The idempotency keys of adjustments. Each kind has its own IDs, so a refund may have the ID of its payment.
 
 use tollgate_admin_types::error::ApiError;
+use tollgate_cluster::formats;
 use tollgate_cluster::state::State;
-use tollgate_cluster::state::quota::TOP_UPS_FORMAT;
 use tollgate_ratelimit::QuotaState;
 use tollgate_ratelimit::quota_state::command::Adjustment;
 use tollgate_ratelimit::quota_state::limits::MAX_NAME_BYTES;
 use tollgate_ratelimit::quota_state::{AdjustmentKind, AppliedAdjustment};
-
-/// The first data format in which every node recognizes the suffix of a top-up's ID.
-const MARKED_TOP_UPS_FORMAT: u32 = 9;
 
 /// How the cluster's data format stores IDs. Every node must recognize a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +28,9 @@ pub(super) struct RequestId<'a> {
 
 impl IdFormat {
     pub(super) fn of(state: &State) -> Self {
-        if state.has_format(TOP_UPS_FORMAT) {
+        if state.has_format(formats::TOP_UPS) {
             Self::ByKind
-        } else if state.has_format(MARKED_TOP_UPS_FORMAT) {
+        } else if state.has_format(formats::MARKED_TOP_UPS) {
             Self::MarkedTopUps
         } else {
             Self::Plain

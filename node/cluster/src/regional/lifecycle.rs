@@ -14,10 +14,10 @@ use tollgate_ratelimit::quota_state::regions::{NodeFacts, NodeState, RegionComma
 
 use super::Setup;
 use crate::clock::{self, stamp};
+use crate::formats;
 use crate::gossip::view::{Peer, ServingState, View};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
-use crate::state::quota::{REWIND_FORMAT, RULES_FORMAT};
 use crate::state::{Proposal, State};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -74,7 +74,8 @@ pub(crate) async fn set_rules(setup: Arc<Setup>, rules: Rules) {
 
 /// Whether the data format has rules for regional groups, but none are set yet.
 fn lacks_rules(state: &State) -> bool {
-    state.quota().rules().is_none() && state.cluster().is_some_and(|cluster| cluster.format >= RULES_FORMAT)
+    state.quota().rules().is_none()
+        && state.cluster().is_some_and(|cluster| cluster.format >= formats::REGIONAL_RULES)
 }
 
 /// The commands that the global leader should propose now.
@@ -88,7 +89,7 @@ fn plan(state: &State, view: &View) -> Vec<RegionCommand> {
 
     // If a wrong clock has moved the cluster's time far ahead, no region should have a group. A group's own clock would
     // disagree with the cluster's windows, and the cluster's time cannot be set back while a group exists.
-    let is_time_ahead = state.has_format(REWIND_FORMAT) && clock::is_far_ahead(state);
+    let is_time_ahead = state.has_format(formats::REWIND) && clock::is_far_ahead(state);
     // A node that gossip does not see is `Away`: it cannot vote now, but may return.
     let nodes = state.nodes().all().map(|(id, node)| {
         let peer = view.get(&id);

@@ -18,9 +18,9 @@ use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand};
 use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
 use crate::consensus::Consensus;
+use crate::formats;
 use crate::raft::forward::Forward;
 use crate::state::cluster::{Bootstrap, Secrets};
-use crate::state::quota::{REGIONS_FORMAT, SLOTS_FORMAT};
 use crate::state::{Proposal, State};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -47,8 +47,13 @@ async fn relay_notices(local_group: &LocalGroup) {
         if replica.with_state(|state| state.cluster().is_none()) {
             let cluster = setup.global.with_state(State::cluster_id);
             let first = setup.member.clone();
-            let bootstrap =
-                Bootstrap { cluster, format: REGIONS_FORMAT, first, voters: 3, secrets: Secrets::default() };
+            let bootstrap = Bootstrap {
+                cluster,
+                format: formats::REGIONS,
+                first,
+                voters: 3,
+                secrets: Secrets::default(),
+            };
             let _retried = forward.write(Proposal::Bootstrap(Box::new(bootstrap)), WRITE_TIMEOUT).await;
             continue;
         }
@@ -158,7 +163,7 @@ async fn forget_removed_nodes(local_group: &LocalGroup) {
 /// `unseen` has the time since which each node with slots is missing.
 async fn release_dead_slots(local_group: &LocalGroup, unseen: &mut BTreeMap<NodeId, Instant>) {
     let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
-    if !setup.global.with_state(|state| state.has_format(SLOTS_FORMAT)) {
+    if !setup.global.with_state(|state| state.has_format(formats::RELEASE_SLOTS)) {
         return;
     }
     let seen: BTreeSet<u64> = setup.gossip.peers().borrow().keys().copied().collect();

@@ -16,11 +16,12 @@ use crate::claim::Claim;
 use crate::clock;
 use crate::consensus::Changes;
 use crate::engine::log::Log;
+use crate::formats;
 use crate::identity::node_identity::NodeIdentity;
 use crate::keyring::Keyring;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
-use crate::state::keys::{self, KeyChange};
+use crate::state::keys::KeyChange;
 use crate::state::{Applied, Proposal, State};
 use crate::sync::lock;
 use crate::transport::{Credentials, Keys, KnownKeys};
@@ -143,7 +144,7 @@ impl CredentialKeeper {
         let node = lock(&self.identity).name().node;
         let holder = lock(&self.identity).holder();
         let is_due = |state: &State| {
-            let is_member = state.has_format(keys::SINCE_FORMAT) && state.nodes().node(node).is_some();
+            let is_member = state.has_format(formats::KEY_ROTATION) && state.nodes().node(node).is_some();
             let recorded = state.keys().holder(node);
             let is_record_outdated =
                 recorded.is_none_or(|old| *old != holder && old.version <= holder.version);

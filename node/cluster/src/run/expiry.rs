@@ -19,6 +19,7 @@ use tollgate_ratelimit::quota_state::regions::Phase;
 
 use super::{Node, RETRY_DELAY, WRITE_TIMEOUT};
 use crate::clock::stamp;
+use crate::formats;
 use crate::gossip::view::{ServingState, View};
 use crate::members::absence::{Absences, Attendance, Whereabouts, limit_ms};
 use crate::members::{Membership, Replication};
@@ -156,7 +157,7 @@ fn plan(
     elapsed: Duration,
 ) -> Vec<Proposal> {
     // Older data formats have none of these proposals.
-    if !state.has_format(presence::SINCE_FORMAT) {
+    if !state.has_format(formats::NODE_EXPIRY) {
         return Vec::new();
     }
     let mut proposals = readmissions(state, &reachability.view);
@@ -234,7 +235,7 @@ impl Node {
         let forward = self.forward().clone();
         let set = async move {
             loop {
-                if replica.with_state(|state| state.has_format(presence::SINCE_FORMAT)) {
+                if replica.with_state(|state| state.has_format(formats::NODE_EXPIRY)) {
                     let proposal = Proposal::Presence(PresenceChange::RemoveAfter(remove_after));
                     match forward.write_idempotent(proposal, WRITE_TIMEOUT).await {
                         Ok(_) => return,

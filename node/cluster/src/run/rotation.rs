@@ -13,12 +13,13 @@ use tollgate_ratelimit::time::Timestamp;
 use super::Node;
 use super::join_hooks::open_authority;
 use crate::clock;
+use crate::formats;
 use crate::identity::envelope;
 use crate::identity::secret::ClusterSecret;
 use crate::identity::token::JoinToken;
 use crate::state::ciphertext::Ciphertext;
 use crate::state::cluster::Authority;
-use crate::state::keys::{self, KeyChange, NewAuthority, Overlap, Rotation};
+use crate::state::keys::{KeyChange, NewAuthority, Overlap, Rotation};
 use crate::state::{Applied, Proposal, Refused, State};
 use crate::transport::{CallError, Refusal};
 
@@ -52,7 +53,7 @@ pub struct Rotated {
 #[derive(Debug, thiserror::Error)]
 pub enum RotationError {
     /// Some nodes run an older release.
-    #[error("this rotation needs data format {}: upgrade all nodes", keys::SINCE_FORMAT)]
+    #[error("this rotation needs data format {}: upgrade all nodes", formats::KEY_ROTATION)]
     OldFormat,
     /// A member could not get the new version.
     #[error(
@@ -156,7 +157,7 @@ struct Recipient {
 }
 
 fn recipients(state: &State) -> Result<Vec<Recipient>, RotationError> {
-    if !state.has_format(keys::SINCE_FORMAT) {
+    if !state.has_format(formats::KEY_ROTATION) {
         return Err(RotationError::OldFormat);
     }
     let members = state.nodes().all().map(|(node, known)| Recipient {

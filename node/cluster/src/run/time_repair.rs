@@ -9,7 +9,7 @@ use tollgate_ratelimit::Outcome;
 
 use super::{Node, WRITE_TIMEOUT};
 use crate::clock;
-use crate::state::quota::REWIND_FORMAT;
+use crate::formats;
 use crate::state::{Applied, Proposal};
 
 impl Node {
@@ -28,8 +28,8 @@ impl Node {
         let forward = self.forward().clone();
         let now = clock::stamp();
         let command = self.replica().with_state(|state| {
-            if !state.has_format(REWIND_FORMAT) {
-                return Err(format!("this needs data format {REWIND_FORMAT}: finish upgrading all nodes first"));
+            if !state.has_format(formats::REWIND) {
+                return Err(format!("this needs data format {}: finish upgrading all nodes first", formats::REWIND));
             }
             if let Some(group) = state.quota().groups().values().next() {
                 return Err(format!(

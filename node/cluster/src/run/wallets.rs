@@ -23,9 +23,9 @@ use tollgate_runtime::ticks::next_tick;
 use super::Node;
 use super::fail_open::FailOpen;
 use super::refusals::{RecentRefusals, Refusing, RequestTotals};
+use crate::formats;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
-use crate::state::quota::EXACT_LEASES_FORMAT;
 use crate::sync::lock;
 use crate::wallet::{ConfigAge, NodeWallet, NodeWalletStats};
 use crate::{clock, critical};
@@ -268,7 +268,7 @@ impl Wallets {
             wallet.leases().set_node_count(node_count);
         }
 
-        if setup.global.with_state(|state| state.has_format(EXACT_LEASES_FORMAT))
+        if setup.global.with_state(|state| state.has_format(formats::EXACT_LEASES))
             && let Some(wallet) = self.global()
         {
             wallet.leases().use_exact_leases();

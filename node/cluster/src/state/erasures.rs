@@ -8,8 +8,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The first data format that has erasures.
-pub const SINCE_FORMAT: u32 = 9;
 /// The oldest erasures are evicted beyond this number.
 const MAX_ERASURES: usize = 10_000;
 

@@ -11,8 +11,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-/// The first data format that keeps these versions.
-pub const SINCE_FORMAT: u32 = 9;
 /// The oldest versions are forgotten beyond this number.
 const MAX_VERSIONS: usize = 10_000;
 

@@ -14,15 +14,12 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
 use super::archive::{Archive, Digest, Replacement, Segment, Step};
-use super::erasures::{self, Erasure, Erasures};
+use super::erasures::{Erasure, Erasures};
 use super::refused::Refused;
 use super::retention::{self, Retention};
 use super::warnings::{BucketWindow, Level, Warning, Warnings};
+use crate::formats;
 
-/// The first data format that has a history.
-pub const SINCE_FORMAT: u32 = 2;
-/// The first data format in which segments can be replaced, and exhaustion can be reported more than once.
-const REPLACEMENT_FORMAT: u32 = 7;
 /// The size of the audit log. The oldest entries are evicted.
 const MAX_AUDIT_ENTRIES: usize = 10_000;
 /// Longer strings in an audit entry are truncated.
@@ -115,8 +112,10 @@ impl Record {
             Self::Retention(days, _) => retention::check(format, *days),
             // Without a number of days, only the format is checked.
             Self::Expire => retention::check(format, None),
-            Self::OfferReplacements(_) | Self::Replace(_) | Self::Exhausted(_) => require(REPLACEMENT_FORMAT),
-            Self::Erasure(_) => require(erasures::SINCE_FORMAT),
+            Self::OfferReplacements(_) | Self::Replace(_) | Self::Exhausted(_) => {
+                require(formats::SEGMENT_REPLACEMENT)
+            }
+            Self::Erasure(_) => require(formats::ERASURES),
             Self::Segment(..) | Self::Audit(_) | Self::Samples(_) | Self::Levels(_) | Self::Delivered(_) => {
                 Ok(())
             }

@@ -18,8 +18,6 @@ use super::cluster::{Authority, Change, Cluster, MAX_SECRET_BYTES, Setting};
 use super::nodes::Nodes;
 use super::refused::{Refused, check_size};
 
-/// The first data format in which the cluster key and the CA can be replaced.
-pub const SINCE_FORMAT: u32 = 9;
 /// The highest version. It is limited because all versions must fit into one chunk of a snapshot.
 pub const MAX_VERSION: u32 = 10_000;
 /// The number of CA rotations that a node can miss. webpki follows at most six intermediate certificates.

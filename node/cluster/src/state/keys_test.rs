@@ -1,6 +1,7 @@
 //! Tests of who gets a new version of the cluster key.
 
 use super::*;
+use crate::formats;
 use crate::state::cluster::{Bootstrap, Secrets};
 use crate::state::nodes::{Member, NodeStart, Registration};
 use crate::state::presence::{PresenceChange, Run};
@@ -67,7 +68,7 @@ fn a_new_version_goes_to_exactly_the_members() {
         (rotate(2, &[1, 2], 3),     true,   2, "the others do"),
         (comeback,                  false,  2, "and it cannot return for the next one"),
     ];
-    let mut state = cluster(SINCE_FORMAT);
+    let mut state = cluster(formats::KEY_ROTATION);
     for (proposal, applied, version, why) in steps {
         assert_eq!((is_applied(&mut state, &proposal), state.keys().version()), (applied, version), "{why}");
     }
@@ -81,5 +82,5 @@ fn a_new_version_goes_to_exactly_the_members() {
 
 #[test]
 fn an_older_format_has_no_keys() {
-    assert!(!is_applied(&mut cluster(SINCE_FORMAT - 1), &report(1, 1, 0)));
+    assert!(!is_applied(&mut cluster(formats::KEY_ROTATION - 1), &report(1, 1, 0)));
 }

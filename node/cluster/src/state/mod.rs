@@ -37,10 +37,7 @@ pub mod snapshot;
 pub mod warnings;
 
 use tollgate_ratelimit::quota_state::command::NodeId;
-use tollgate_ratelimit::quota_state::jobs::LateRefunds;
-use tollgate_ratelimit::quota_state::limits::{FORMER_MAX_BUDGETS, MAX_BUDGETS};
 use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
-use tollgate_ratelimit::quota_state::{Resizing, TimeAhead};
 use tollgate_ratelimit::{Command, QuotaState};
 
 use self::cluster::{Bootstrap, Cluster};
@@ -50,6 +47,7 @@ use self::keys::{KeyChange, Keys, NewAuthority, Rotation};
 use self::nodes::{NodeRemoval, Nodes, Registration};
 use self::resources::{Capacity, Resources};
 use self::revisions::{Limits, RecordedEdit, Revisions};
+use crate::formats;
 
 pub use self::proposal::{Applied, Proposal};
 pub use self::refused::Refused;
@@ -185,9 +183,9 @@ impl State {
 
     /// Changes a cluster setting, and migrates the state if that is the data format.
     fn change_setting(&mut self, index: u64, change: &cluster::Change) -> Result<Applied, Refused> {
-        let kept_top_ups = self.has_format(quota::TOP_UPS_FORMAT);
+        let kept_top_ups = self.has_format(formats::TOP_UPS);
         let applied = self.cluster.as_mut().ok_or(Refused::NotBootstrapped)?.change(index, change)?;
-        if !kept_top_ups && self.has_format(quota::TOP_UPS_FORMAT) {
+        if !kept_top_ups && self.has_format(formats::TOP_UPS) {
             self.quota.recover_top_ups();
         }
         Ok(applied)
@@ -204,16 +202,16 @@ impl State {
         match proposal {
             Proposal::Quota { commands, .. } => self.check_commands_supported(commands),
             Proposal::Record(record) => {
-                require(history::SINCE_FORMAT, "a data format with a history")?;
+                require(formats::HISTORY, "a data format with a history")?;
                 record.check(self.cluster.as_ref().map_or(0, |cluster| cluster.format))
             }
-            Proposal::AuditedEdit(..) => require(history::SINCE_FORMAT, "a data format with a history"),
-            Proposal::Presence(_) => require(presence::SINCE_FORMAT, "a data format in which nodes expire"),
-            Proposal::RecordedEdit(_) => require(revisions::SINCE_FORMAT, "a data format with revisions"),
+            Proposal::AuditedEdit(..) => require(formats::HISTORY, "a data format with a history"),
+            Proposal::Presence(_) => require(formats::NODE_EXPIRY, "a data format in which nodes expire"),
+            Proposal::RecordedEdit(_) => require(formats::REVISIONS, "a data format with revisions"),
             Proposal::FilesLoaded(_) => {
-                require(file_versions::SINCE_FORMAT, "a data format with versions of files")
+                require(formats::FILE_VERSIONS, "a data format with versions of files")
             }
-            Proposal::Keys(_) => require(keys::SINCE_FORMAT, "a data format with versions of keys"),
+            Proposal::Keys(_) => require(formats::KEY_ROTATION, "a data format with versions of keys"),
             Proposal::Bootstrap(_)
             | Proposal::Change(_)
             | Proposal::Register(_)
@@ -227,7 +225,7 @@ impl State {
     fn apply_recorded_edit(&mut self, index: u64, edit: &RecordedEdit) -> Result<Applied, Refused> {
         let revision = edit.revision(index, &self.resources);
         let applied = self.resources.edit(index, &edit.edits, self.capacity())?;
-        let is_separate = self.has_format(revisions::SEPARATE_LIMITS_FORMAT);
+        let is_separate = self.has_format(formats::SEPARATE_REVISION_LIMITS);
         self.revisions.push(revision, if is_separate { Limits::Separate } else { Limits::Shared });
         for entry in &edit.audit {
             self.history.audit(entry);
@@ -254,15 +252,15 @@ impl State {
         let is_global = self.quota.borrower().is_none();
         let undoes_forfeits =
             |command| matches!(command, &Command::WriteOff { .. } | &Command::ReturnForfeits { .. });
-        if is_global && !self.has_format(quota::FORFEITS_FORMAT) && commands.iter().any(undoes_forfeits) {
+        if is_global && !self.has_format(formats::UNDO_FORFEITS) && commands.iter().any(undoes_forfeits) {
             return needs("a data format that can undo forfeits");
         }
         let releases_slots = |command| matches!(command, &Command::ReleaseSlots { .. });
-        if is_global && !self.has_format(quota::SLOTS_FORMAT) && commands.iter().any(releases_slots) {
+        if is_global && !self.has_format(formats::RELEASE_SLOTS) && commands.iter().any(releases_slots) {
             return needs("a data format that can release a dead node's slots");
         }
         let rewinds = |command| matches!(command, &Command::Rewind { .. });
-        if !self.has_format(quota::REWIND_FORMAT) && commands.iter().any(rewinds) {
+        if !self.has_format(formats::REWIND) && commands.iter().any(rewinds) {
             return needs("a data format that can set its time back");
         }
         Ok(())
@@ -276,23 +274,8 @@ impl State {
             // This only sets a flag: old ledger rows go to segments instead of being rolled up.
             self.quota.archive_rows();
         }
-        // Older formats keep their older behavior, so that all releases compute the same state from the same log.
-        // `Resizing` decides what a rolling bucket keeps when its limit changes. `LateRefunds` decides whether a job's
-        // refund to a reopened bucket counts in full.
-        let keeps_spend = self.has_format(quota::RESIZING_FORMAT);
-        self.quota.set_resizing(if keeps_spend { Resizing::KeepsSpend } else { Resizing::KeepsContent });
-        let records_refunds = self.has_format(quota::LATE_REFUNDS_FORMAT);
-        self.quota.set_late_refunds(if records_refunds {
-            LateRefunds::Recorded
-        } else {
-            LateRefunds::Dropped
-        });
-        let can_rewind = self.has_format(quota::REWIND_FORMAT);
-        self.quota.set_time_ahead(if can_rewind { TimeAhead::Runs } else { TimeAhead::Stops });
-        self.quota.set_renews_shared_sessions(self.has_format(quota::SHARED_SESSIONS_FORMAT));
-        self.quota.set_grants_margins_last(self.has_format(quota::MARGINS_LAST_FORMAT));
-        self.quota.set_keeps_top_ups(self.has_format(quota::TOP_UPS_FORMAT));
-        self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
+        let format = self.cluster.as_ref().map_or(0, |cluster| cluster.format);
+        self.quota.set_behavior(formats::quota_behavior(format));
     }
 
     /// Whether the cluster exists and uses the data format `format` or a newer one.
@@ -301,7 +284,7 @@ impl State {
     }
 
     fn has_large_limits(&self) -> bool {
-        self.has_format(quota::LARGE_LIMITS_FORMAT)
+        self.has_format(formats::LARGE_LIMITS)
     }
 
     /// The limits of the resource store in the cluster's data format.
@@ -311,27 +294,27 @@ impl State {
 
     /// Whether the cluster's data format has [`History`] and ledger rows with all columns.
     pub fn keeps_history(&self) -> bool {
-        self.has_format(history::SINCE_FORMAT)
+        self.has_format(formats::HISTORY)
     }
 
     /// Whether the cluster's data format has regional groups and reserves.
     pub fn supports_regions(&self) -> bool {
-        self.has_format(quota::REGIONS_FORMAT)
+        self.has_format(formats::REGIONS)
     }
 
     /// Whether the cluster's data format has jobs, such as batches.
     pub fn supports_jobs(&self) -> bool {
-        self.has_format(quota::JOBS_FORMAT)
+        self.has_format(formats::JOBS)
     }
 
     /// Whether the cluster's data format has overrides of budgets.
     pub fn supports_overrides(&self) -> bool {
-        self.has_format(quota::OVERRIDES_FORMAT)
+        self.has_format(formats::OVERRIDES)
     }
 
     /// Whether the cluster's data format has budgets per session and the budgets of Capacity resources.
     pub fn supports_sessions(&self) -> bool {
-        self.has_format(quota::SESSIONS_FORMAT)
+        self.has_format(formats::AGENT_SESSIONS)
     }
 
     /// Whether the cluster's data format has a kind of history record.

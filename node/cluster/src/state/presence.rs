@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::nodes::{MAX_NODES, Nodes};
 use super::refused::Refused;
 
-/// The first data format in which nodes expire.
-pub const SINCE_FORMAT: u32 = 9;
 /// The number of expired nodes that can return. Older ones must join as new nodes.
 pub const MAX_EXPIRED: usize = 10_000;
 /// Three days, so that a machine that is down over a weekend is not removed.

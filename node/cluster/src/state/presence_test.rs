@@ -3,6 +3,7 @@
 use tollgate_ratelimit::time::Timestamp;
 
 use super::*;
+use crate::formats;
 use crate::state::cluster::{Bootstrap, Secrets};
 use crate::state::nodes::{Member, NodeRemoval, NodeStart, Registration};
 use crate::state::{Applied, Proposal, State};
@@ -44,7 +45,7 @@ fn cluster(format: u32) -> State {
 
 #[test]
 fn a_start_ends_an_absence_and_outdates_what_was_said_of_the_earlier_run() {
-    let mut state = cluster(SINCE_FORMAT);
+    let mut state = cluster(formats::NODE_EXPIRY);
     change(&mut state, PresenceChange::Stopped(FIRST_RUN));
     change(&mut state, PresenceChange::Absences([(NODE, 5), (77, 5)].into()));
     assert!(state.nodes().is_stopped(NODE));
@@ -60,7 +61,7 @@ fn a_start_ends_an_absence_and_outdates_what_was_said_of_the_earlier_run() {
 #[test]
 fn an_expired_node_returns_under_its_id() {
     for comeback in [start(1), start(2), Proposal::Presence(PresenceChange::Return { node: NODE })] {
-        let mut state = cluster(SINCE_FORMAT);
+        let mut state = cluster(formats::NODE_EXPIRY);
         change(&mut state, PresenceChange::Expire(FIRST_RUN));
         assert!(state.nodes().node(NODE).is_none() && state.nodes().is_expired(NODE));
         apply(&mut state, &comeback);
@@ -70,7 +71,7 @@ fn an_expired_node_returns_under_its_id() {
 
 #[test]
 fn an_operator_can_bar_an_expired_node() {
-    let mut state = cluster(SINCE_FORMAT);
+    let mut state = cluster(formats::NODE_EXPIRY);
     change(&mut state, PresenceChange::Expire(FIRST_RUN));
     assert_eq!(
         apply(&mut state, &Proposal::Forget(NodeRemoval { node: NODE, at: Timestamp(1) })),
@@ -82,6 +83,6 @@ fn an_operator_can_bar_an_expired_node() {
 
 #[test]
 fn nothing_expires_in_an_older_format() {
-    let mut state = cluster(SINCE_FORMAT - 1);
+    let mut state = cluster(formats::NODE_EXPIRY - 1);
     assert!(matches!(change(&mut state, PresenceChange::Expire(FIRST_RUN)), Applied::Refused(_)));
 }

@@ -15,37 +15,6 @@ use super::refused::Refused;
 /// The maximum number of commands per entry. Each command has its own size limits.
 pub const MAX_COMMANDS: usize = 10_000;
 
-/// The first data format with regional groups and reserves.
-pub const REGIONS_FORMAT: u32 = 3;
-/// The first data format with rules for regional groups, and with standing shares.
-pub const RULES_FORMAT: u32 = 4;
-/// The first data format with jobs.
-pub const JOBS_FORMAT: u32 = 6;
-/// The first data format with overrides of budgets.
-pub const OVERRIDES_FORMAT: u32 = 7;
-/// The first data format in which a rolling bucket keeps its spend when its limit changes.
-pub const RESIZING_FORMAT: u32 = 8;
-/// The first data format with budgets per session, and with the budgets of `Capacity` resources.
-pub const SESSIONS_FORMAT: u32 = 8;
-/// The first data format with the current limits on budgets and resources.
-pub const LARGE_LIMITS_FORMAT: u32 = 8;
-/// The first data format that records a job's refund to a reopened bucket.
-pub const LATE_REFUNDS_FORMAT: u32 = 9;
-/// The first data format that can undo forfeits.
-pub const FORFEITS_FORMAT: u32 = 9;
-/// The first data format in which cluster time keeps running while it is ahead, and can be set back.
-pub const REWIND_FORMAT: u32 = 9;
-/// The first data format with exact leases, which are taken per request for limits that are too small to divide.
-pub const EXACT_LEASES_FORMAT: u32 = 9;
-/// The first data format that can release the concurrency slots of a dead node.
-pub const SLOTS_FORMAT: u32 = 9;
-/// The first data format in which refused requests do not keep a budget's shared session (`none`) from expiring.
-pub const SHARED_SESSIONS_FORMAT: u32 = 9;
-/// The first data format in which the shares of a limit on requests get their margins only from what no node needs.
-pub const MARGINS_LAST_FORMAT: u32 = 9;
-/// The first data format in which buckets keep their top-ups, and each kind of adjustment has its own IDs.
-pub const TOP_UPS_FORMAT: u32 = 10;
-
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
     quota_state: &mut QuotaState,

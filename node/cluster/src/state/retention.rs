@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::{HOUR_MS, Timestamp};
 
 use super::refused::Refused;
+use crate::formats;
 
-/// The first data format that has a retention.
-pub const SINCE_FORMAT: u32 = 4;
 /// The shortest retention. It leaves time to export a segment and to back it up.
 pub const MIN_DAYS: u32 = 7;
 /// The longest retention.
@@ -56,8 +55,12 @@ impl Retention {
 
 /// Fails if a cluster with this data format cannot have a retention of `days`.
 pub fn check(format: u32, days: Option<u32>) -> Result<(), Refused> {
-    if format < SINCE_FORMAT {
-        return Err(Refused::invalid("retention", &format!("data format {SINCE_FORMAT} or newer"), format));
+    if format < formats::RETENTION {
+        return Err(Refused::invalid(
+            "retention",
+            &format!("data format {} or newer", formats::RETENTION),
+            format,
+        ));
     }
     match days {
         Some(days) if !(MIN_DAYS..=MAX_DAYS).contains(&days) => {

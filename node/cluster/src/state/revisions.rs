@@ -20,10 +20,6 @@ use super::ciphertext::Ciphertext;
 use super::history::{AuditEntry, truncate};
 use super::resources::{Edit, Manifest, Resource, ResourceKey, Resources};
 
-/// The first data format that keeps revisions.
-pub const SINCE_FORMAT: u32 = 9;
-/// The first data format in which key changes do not count towards the limits of other revisions.
-pub const SEPARATE_LIMITS_FORMAT: u32 = 10;
 /// The oldest revisions are evicted beyond this number, or beyond [`MAX_BYTES`]. The newest is always kept.
 pub const MAX_REVISIONS: usize = 10_000;
 /// The total size of the keys and manifests in all revisions.

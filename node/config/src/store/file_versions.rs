@@ -5,8 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tollgate_cluster::formats;
 use tollgate_cluster::state::Proposal;
-use tollgate_cluster::state::file_versions::{Digest, FileVersions, FilesLoaded, SINCE_FORMAT, Standing};
+use tollgate_cluster::state::file_versions::{Digest, FileVersions, FilesLoaded, Standing};
 
 use super::Store;
 
@@ -45,7 +46,7 @@ impl Store {
         if is_known {
             return true;
         }
-        self.has_format(SINCE_FORMAT)
+        self.has_format(formats::FILE_VERSIONS)
             && self.member.node.forward().write(Proposal::FilesLoaded(loaded), timeout).await.is_ok()
             && self.catch_up(timeout).await.is_ok()
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tollgate_cluster::formats;
 use tollgate_cluster::state::resources::{Resource, ResourceKey, Resources};
-use tollgate_cluster::state::revisions::{Authorship, Revision, SINCE_FORMAT};
+use tollgate_cluster::state::revisions::{Authorship, Revision};
 
 use super::Store;
 use crate::entry::{Entry, EntryCodec};
@@ -38,7 +39,7 @@ impl Store {
     /// Returns `None` while the cluster's data format has no revisions.
     pub fn history(&self) -> Option<History> {
         self.member.node.replica().with_state(|state| {
-            state.has_format(SINCE_FORMAT).then(|| History {
+            state.has_format(formats::REVISIONS).then(|| History {
                 revisions: state.revisions().all().cloned().collect(),
                 current: state.resources().clone(),
                 codec: self.codec.clone(),

@@ -18,16 +18,17 @@ use std::time::Duration;
 
 use ring::hmac;
 use tokio::sync::watch;
+use tollgate_cluster::formats;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::run::Changes;
+use tollgate_cluster::state::State;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource, ResourceKey, Resources};
-use tollgate_cluster::state::{State, revisions};
 use tollgate_cluster::transport::CallError;
 use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
 use tollgate_ratelimit::quota_state::outcome::Rejected;
 
-use super::clusters::{Registry, SINCE_FORMAT};
+use super::clusters::Registry;
 use super::defaults::with_defaults;
 use super::entry::{DecodeError, EntryCodec, ResourceMap, StoredResource, name_of, rejection};
 use super::local_objects::ScopedResources;
@@ -207,7 +208,7 @@ impl Store {
             max_budgets: self.member.node.replica().with_state(|state| state.quota().max_budgets()),
             defaults: &self.defaults,
             settings: &view.settings,
-            next_revision: self.has_format(revisions::SINCE_FORMAT).then_some(view.revision + 1),
+            next_revision: self.has_format(formats::REVISIONS).then_some(view.revision + 1),
             ..CompileContext::empty()
         };
         let baseline = {
@@ -270,7 +271,7 @@ impl Store {
 
     /// Whether the cluster's data format allows a registry of Kubernetes clusters.
     pub fn supports_registry(&self) -> bool {
-        self.has_format(SINCE_FORMAT)
+        self.has_format(formats::CLUSTER_REGISTRY)
     }
 
     /// Whether all nodes support this data format.

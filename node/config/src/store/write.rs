@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tollgate_cluster::formats;
 use tollgate_cluster::planted::{Planted, planted};
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::state::resources::{Edit, Expected, Resource, Resources};
-use tollgate_cluster::state::revisions::{self, Authorship, ChangeSource, RecordedEdit};
+use tollgate_cluster::state::revisions::{Authorship, ChangeSource, RecordedEdit};
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
@@ -24,8 +25,6 @@ use crate::{audit, identities};
 /// The audit log's author name for changes from Kubernetes.
 const KUBERNETES_AUTHOR: &str = "Kubernetes";
 
-/// The data format from which every node encrypts all entries.
-const ENCRYPTION_FORMAT: u32 = 8;
 /// The interval, and the timeout, of the writes that encrypt old entries.
 const ENCRYPTION_INTERVAL: Duration = Duration::from_secs(5);
 /// The max number of entries that one write encrypts. They fit even if each has the max size.
@@ -137,7 +136,7 @@ impl Store {
     pub async fn encrypt_old_entries(self: Arc<Self>) {
         loop {
             tokio::time::sleep(ENCRYPTION_INTERVAL).await;
-            if !self.has_format(ENCRYPTION_FORMAT) || !self.has_caught_up() {
+            if !self.has_format(formats::ENCRYPTED_ENTRIES) || !self.has_caught_up() {
                 continue;
             }
             let entries = self.member.node.replica().with_state(|state| state.resources().clone());
@@ -183,7 +182,7 @@ impl Store {
         }
         // Each Consumer gets an identity: a number that tells it apart from earlier Consumers of its name. It is
         // derived with the cluster's secret key for object IDs, once the data format allows it.
-        let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
+        let identity_key = self.has_format(formats::IDENTITY_NUMBERS).then(|| self.member.node.object_key());
         let edit = |change @ Change { key, expects, entry }: &Change| {
             let key = stored_key(key, cluster);
             let identity = identities::assign(before, change, identity_key.as_ref());
@@ -202,7 +201,7 @@ impl Store {
             return Proposal::Edit(edits);
         }
         let audit = audit::entries(batch.before, batch.changes, author.name);
-        if !self.has_format(revisions::SINCE_FORMAT) {
+        if !self.has_format(formats::REVISIONS) {
             return Proposal::AuditedEdit(edits, audit);
         }
         let listed = audit::listed_changes(batch.before, batch.changes);

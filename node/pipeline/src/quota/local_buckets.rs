@@ -12,8 +12,8 @@ use std::cell::RefCell;
 use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashMap;
+use tollgate_cluster::formats;
 use tollgate_cluster::member::Member;
-use tollgate_cluster::state::quota::EXACT_LEASES_FORMAT;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
@@ -188,7 +188,7 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
     let bypasses = |bucket: &RequestBucket| {
         matches!(Refill::of(&bucket.budget.budget), Refill::Rolling { .. } | Refill::EverySecond)
             && member.node.replica().with_state(|state| {
-                let has_exact_leases = state.has_format(EXACT_LEASES_FORMAT);
+                let has_exact_leases = state.has_format(formats::EXACT_LEASES);
                 state.quota().bypasses_groups(bucket.local_bucket.name(), has_exact_leases)
             })
     };

@@ -27,8 +27,7 @@ impl QuotaState {
     pub fn bypasses_groups(&self, name: &BucketName, has_exact_leases: bool) -> bool {
         let Some(entry) = self.accounts.budgets.get(&name.budget) else { return false };
         let budget = entry.rule(&name.key);
-        let has_format_4 = self.rules.is_some();
-        if !has_format_4 || budget.enforcement != Enforcement::Strict {
+        if self.follows_format_3() || budget.enforcement != Enforcement::Strict {
             return false;
         }
         let capacity = base_capacity(budget);

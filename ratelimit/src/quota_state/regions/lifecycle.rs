@@ -89,8 +89,8 @@ impl QuotaState {
     /// In a regional quota state, the nodes whose sessions should be given up: those that the cluster has forgotten
     /// and, so that a closing group can end, those that no longer respond. They report their rows when they return.
     pub fn nodes_to_forget(&self, is_forgotten: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
-        // Closing groups give up nodes only since data format 4, which sets `rules`.
-        let is_closing = self.rules.is_some() && self.borrower().is_some_and(|borrower| borrower.is_closing);
+        let is_closing =
+            !self.follows_format_3() && self.borrower().is_some_and(|borrower| borrower.is_closing);
         let nodes = self.sessions().map(|(_, node, ..)| node);
         nodes.filter(|node| is_forgotten(*node) || (is_closing && !self.has_active_session(*node))).collect()
     }

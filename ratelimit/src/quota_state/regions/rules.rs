@@ -63,7 +63,7 @@ impl QuotaState {
     /// Whether this is a regional quota state that may not grant leases, because its time has passed the end of its
     /// grant permit. A leader whose clock is far ahead therefore cannot grant the quota of a later window.
     pub(in crate::quota_state) fn has_lost_grant_permit(&self) -> bool {
-        self.rules.is_some()
+        !self.follows_format_3()
             && self.borrower().is_some_and(|borrower| borrower.is_grant_permit_expired(self.now))
     }
 }

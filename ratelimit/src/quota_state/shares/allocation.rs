@@ -13,6 +13,7 @@ use super::sizes::{Claim, divide_fairly, divide_margins_last};
 use super::{Share, ShareDemand};
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{BucketIndex, LeaseIndex, base_capacity};
+use crate::quota_state::legacy::OldRule;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 use crate::window::{Refill, SECOND_MS, are_shares_scarce};
@@ -129,7 +130,7 @@ impl QuotaState {
     /// ordinary leases, and a group without a margin would leave some of them waiting until they time out.
     fn grants_margins_last_in(&self, bucket: BucketIndex) -> bool {
         let rule = self.accounts.rule_of(bucket);
-        if !self.grants_margins_last || self.is_regional() || rule.unit != Unit::Requests {
+        if self.behavior.has(OldRule::MarginsNotLast) || self.is_regional() || rule.unit != Unit::Requests {
             return false;
         }
         let is_scarce = are_shares_scarce(base_capacity(rule), 1, self.node_regions.len() as u64);

@@ -120,11 +120,6 @@ impl Shares {
 }
 
 impl QuotaState {
-    /// Selects how a limit on requests is divided (see `sizes`), which depends on the cluster's data format.
-    pub const fn set_grants_margins_last(&mut self, grants_margins_last: bool) {
-        self.grants_margins_last = grants_margins_last;
-    }
-
     /// Makes a lease a share, or an ordinary lease if nothing is wanted. The bucket must be refilled up to now.
     pub(super) fn set_demand(&mut self, lease: LeaseIndex, demand: ShareDemand) {
         if demand.wanted == 0 {
@@ -144,8 +139,7 @@ impl QuotaState {
 
     /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
     pub(super) fn set_need(&mut self, lease: LeaseIndex, need: Amount) {
-        let has_format_4 = self.rules.is_some(); // The regional settings exist from data format 4 on.
-        let has_groups = has_format_4 && !self.groups().is_empty();
+        let has_groups = !self.follows_format_3() && !self.groups().is_empty();
         if need > 0 && (has_groups || self.has_shares(self.accounts[lease].bucket)) {
             self.shares.needs.insert(lease, Need { amount: need, since: self.now });
         } else {

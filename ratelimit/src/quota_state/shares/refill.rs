@@ -41,8 +41,8 @@ impl QuotaState {
             return 0;
         }
 
-        let has_format_4 = self.rules.is_some();
-        let groups_refill = has_format_4 && self.accounts.refill_of(bucket_index).is_fast_rolling();
+        let groups_refill =
+            !self.follows_format_3() && self.accounts.refill_of(bucket_index).is_fast_rolling();
         let mut delegated: Amount = 0;
         for (lease, record) in self.accounts.bucket_leases(bucket_index) {
             if self.shares.is_share(lease) || (groups_refill && self.is_group(record.session)) {

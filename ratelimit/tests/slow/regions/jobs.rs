@@ -1,9 +1,10 @@
 //! Jobs beside nodes and regional groups that lease from the same bucket.
 
 use tollgate_ratelimit::budget::BudgetId;
-use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId, LateRefunds};
+use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
 use tollgate_ratelimit::quota_state::outcome::{Rejected, Verdict};
 use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::quota_state::{Behavior, OldRule};
 use tollgate_ratelimit::window::Window;
 use tollgate_ratelimit::{Command, Outcome, Row, RowKey};
 
@@ -52,12 +53,13 @@ fn a_job_is_charged_once_to_the_window_in_which_it_began() {
 
 #[test]
 fn a_refund_reaches_a_window_that_a_late_claim_has_reopened() {
-    assert_eq!(totals_after_a_late_refund(LateRefunds::Recorded), (70 + 10, 1));
-    assert_eq!(totals_after_a_late_refund(LateRefunds::Dropped), (200, 1), "as in data format 8");
+    assert_eq!(totals_after_a_late_refund(Behavior::CURRENT), (70 + 10, 1));
+    let format_8 = Behavior::CURRENT.with(OldRule::LateRefundsDropped);
+    assert_eq!(totals_after_a_late_refund(format_8), (200, 1));
 }
 
 /// A job reserves 200 and costs 70. In between, a late claim of 10 reopens its bucket.
-fn totals_after_a_late_refund(late_refunds: LateRefunds) -> (u64, u64) {
+fn totals_after_a_late_refund(behavior: Behavior) -> (u64, u64) {
     let mut sim = Harness::new(minutes());
     let start = sim.now;
     let node = sim.create_group(0).unwrap();
@@ -73,7 +75,7 @@ fn totals_after_a_late_refund(late_refunds: LateRefunds) -> (u64, u64) {
     let reopened = sim.global().bucket(&bucket("alice"), start).expect("the late claim reopens it");
     assert_eq!(reopened.spent, 10);
 
-    sim.global_mut().set_late_refunds(late_refunds);
+    sim.global_mut().set_behavior(behavior);
     settle(&mut sim, 1, 70);
     totals(&sim)
 }

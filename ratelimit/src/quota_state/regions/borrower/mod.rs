@@ -247,7 +247,7 @@ impl QuotaState {
 
     /// Whether the group refills its part of the bucket even while it is connected. See `shares`.
     fn refills_itself(&self, bucket: BucketIndex) -> bool {
-        self.rules.is_some() && self.accounts.refill_of(bucket).is_fast_rolling()
+        !self.follows_format_3() && self.accounts.refill_of(bucket).is_fast_rolling()
     }
 
     /// Refills a bucket that fills within seconds. The group's part of it is what the group has not leased out, plus

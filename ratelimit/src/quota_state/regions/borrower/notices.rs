@@ -146,7 +146,7 @@ impl QuotaState {
         // A closing group does not wait for the report interval. If a wrong clock has moved the group's time ahead,
         // that time stands still, and the interval might never pass. `Timestamp::NEVER` is the latest possible time, so
         // `is_due` sees the interval as over.
-        let is_closing = self.rules.is_some() && self.borrower_mut().is_closing;
+        let is_closing = !self.follows_format_3() && self.borrower_mut().is_closing;
         let now = if is_closing { Timestamp::NEVER } else { self.now };
         if self.borrower_mut().is_due(now) {
             self.draft_report();
@@ -169,7 +169,7 @@ impl QuotaState {
             self.borrowed_mut(bucket_index).availability = None;
             // A smaller advance also applies to open buckets. The group returns what exceeds its new target level,
             // unless a node is waiting for a grant, or shares determine how much the group holds.
-            if self.rules.is_some()
+            if !self.follows_format_3()
                 && self.accounts[bucket_index].denied == 0
                 && !self.has_shares(bucket_index)
             {
@@ -262,7 +262,7 @@ impl QuotaState {
         // `Owed` means that the global bucket is overdrawn. Such a recall has no deadline, because a node that is down
         // returns its lease much later, and the group must not lend that amount again. The exception is a bucket that
         // fills within seconds, where such a lease counts as spent instead.
-        let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(bucket);
+        let is_lasting = urgency == Urgency::Owed && !self.follows_format_3() && !self.refills_itself(bucket);
         let borrowed = self.borrowed_mut(bucket);
         let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
         // Do not ask for the returned amount again right away.

@@ -31,13 +31,12 @@ impl QuotaState {
             return Some(Advance::default());
         }
 
-        let has_format_4 = self.rules.is_some();
         let reserves = self.reserved(budget);
         let division = Division {
             own_reserve: reserves.and_then(|all| all.get(&group.region)).copied().unwrap_or(0),
             all_reserves: reserves.into_iter().flat_map(BTreeMap::values).sum(),
             regions: regions as u64,
-            rounds_up_to_one: has_format_4,
+            rounds_up_to_one: !self.follows_format_3(),
         };
         let capacity = base_capacity(rule);
         let mut amount_left = capacity;
@@ -54,7 +53,7 @@ impl QuotaState {
         // A disconnected group refills a rolling bucket at its part of the rate. A bucket that fills within seconds
         // needs no such part, because its holders always refill it (see `shares`).
         let refill = Refill::of(rule);
-        let is_refilled_by_holders = has_format_4 && refill.is_fast_rolling();
+        let is_refilled_by_holders = !self.follows_format_3() && refill.is_fast_rolling();
         let has_rate = matches!(refill, Refill::Rolling { .. }) && !is_refilled_by_holders;
         Some(Advance {
             amount: division.part_of(capacity, self.demanded(id, budget)).min(amount_left),

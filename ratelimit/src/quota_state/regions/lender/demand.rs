@@ -13,7 +13,7 @@ use crate::budget::BudgetId;
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::LeaseIndex;
 use crate::quota_state::command::SessionId;
-use crate::quota_state::limits::MAX_BUDGETS;
+use crate::quota_state::legacy::OldRule;
 use crate::quota_state::regions::Rules;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
@@ -47,8 +47,7 @@ impl QuotaState {
     ) -> Option<BudgetId> {
         let id = self.accounts[lease].session;
         let budget = self.accounts[self.accounts[lease].bucket].budget;
-        // `rules` is set from data format 4 on. Before that, demand is not measured.
-        if self.rules.is_none() || spent.max(need) == 0 {
+        if self.follows_format_3() || spent.max(need) == 0 {
             return None;
         }
 
@@ -60,9 +59,7 @@ impl QuotaState {
         *peak = total.saturating_add(need).max(*peak);
 
         let has_changed = self.demanded(id, budget) != before;
-        // A lower max number of budgets means that the cluster's data format is below 8. Released versions then
-        // recompute all of the group's advances, and this version must reach the same state.
-        if has_changed && self.max_budgets() < MAX_BUDGETS {
+        if has_changed && self.behavior.has(OldRule::DemandRecomputesAllAdvances) {
             self.invalidate_advances_of(id);
         }
         has_changed.then_some(budget)

@@ -124,7 +124,7 @@ impl QuotaState {
                 // The lease belongs to a node.
                 None => lease.outstanding() > 0 || lease.denied_need > 0,
             };
-            is_in_use || *lease_index == requester || self.rules.is_none()
+            is_in_use || *lease_index == requester || self.follows_format_3()
         });
         competing.count() as u64
     }

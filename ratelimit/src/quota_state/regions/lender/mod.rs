@@ -228,8 +228,8 @@ impl QuotaState {
         group.leases = BTreeMap::new();
         let reports = group.reports;
         let voters = group.voters.clone();
-        // Since data format 4, which sets `rules`, the usage that the group never reported can still be recovered.
-        if self.rules.is_some() {
+        // The usage that the group never reported can still be recovered.
+        if !self.follows_format_3() {
             self.lender_mut().record_ended(id, reports, voters);
         }
         if let Some(session) = self.sessions.get_mut(&id) {

@@ -128,7 +128,7 @@ impl QuotaState {
         self.set_demand(lease, demand);
 
         self.serve_bucket_request(lease, delta.request, notifications);
-        if self.rules.is_some() && delta.request != BucketRequest::Close {
+        if !self.follows_format_3() && delta.request != BucketRequest::Close {
             self.lend_reserve(lease, notifications);
         }
         self.recall_owed(bucket);
