@@ -20,7 +20,7 @@ use crate::fault::{self, PlantedFault};
 use crate::quota_state::command::LeaseId;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT, Unit};
-use crate::window::Refill;
+use crate::window::{Refill, is_divisible};
 
 /// The parts of a budget's definition that a wallet needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +51,20 @@ impl Terms {
             idle_ms: budget.idle_ms(),
             has_slots: budget.has_slots(),
         }
+    }
+
+    /// The most that a bucket holds.
+    pub(super) const fn capacity(&self) -> Amount {
+        if let Refill::Rolling { burst, .. } = self.refill { burst } else { self.limit }
+    }
+
+    /// Whether the budget is a strict limit on the rate of requests that is too small to divide among the nodes.
+    pub(super) fn is_too_small_to_divide(&self, node_count: u64) -> bool {
+        self.unit == Unit::Requests
+            && self.enforcement == Enforcement::Strict
+            && self.refill.is_rate()
+            && !self.has_slots
+            && !is_divisible(self.capacity(), node_count)
     }
 
     /// The amount that may be spent without a lease. `MAX_AMOUNT` identifies a shadow budget, which only counts and

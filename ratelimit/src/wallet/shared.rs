@@ -31,8 +31,8 @@ const FEW_ROWS: usize = 256;
 
 /// The value of `valid_until` while the session has had no response. Requests then wait for the leader.
 pub(super) const NO_RESPONSE_YET: NodeTime = NodeTime(0);
-/// The value of `clock_offset` while the wallet must not use shares.
-const SHARES_DISABLED: u64 = 0;
+/// The value of `clock_offset` in a cluster that has no use for shares.
+const NOT_DISTRIBUTED: u64 = 0;
 
 /// A reservation counter and its rows, in their own cache line.
 #[derive(Debug, Default)]
@@ -71,8 +71,7 @@ pub(super) struct SharedState {
     draining: AtomicBool,
     /// The node time until which leases may be spent.
     valid_until: AtomicU64,
-    /// Cluster time minus node time, or `SHARES_DISABLED`. Only shares need the cluster time, so this one value also
-    /// says whether they are enabled.
+    /// Cluster time minus node time, or `NOT_DISTRIBUTED`. Only shares need the cluster time.
     clock_offset: AtomicU64,
     /// The number of nodes in the cluster, or 0 if it is unknown.
     node_count: AtomicU64,
@@ -92,7 +91,7 @@ impl SharedState {
             urgent: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             valid_until: AtomicU64::new(NO_RESPONSE_YET.0),
-            clock_offset: AtomicU64::new(SHARES_DISABLED),
+            clock_offset: AtomicU64::new(NOT_DISTRIBUTED),
             node_count: AtomicU64::new(0),
             uses_exact_leases: AtomicBool::new(false),
         }
@@ -213,9 +212,9 @@ impl SharedState {
     pub(super) fn set_cluster_time(&self, at: Option<Timestamp>, now: NodeTime) {
         let offset = match at {
             // A negative offset wraps, and `cluster_time` wraps it back. An offset of 0 would read as
-            // `SHARES_DISABLED`, so it is stored as 1 ms.
+            // `NOT_DISTRIBUTED`, so it is stored as 1 ms.
             Some(at) => at.0.wrapping_sub(now.0).max(1),
-            None => SHARES_DISABLED,
+            None => NOT_DISTRIBUTED,
         };
         self.clock_offset.store(offset, Ordering::Relaxed);
     }
@@ -223,10 +222,15 @@ impl SharedState {
     /// The cluster time according to this node's clock. `None` if the wallet must not use shares.
     pub(super) fn cluster_time(&self, now: NodeTime) -> Option<Timestamp> {
         let offset = self.clock_offset.load(Ordering::Relaxed);
-        if offset == SHARES_DISABLED {
+        if offset == NOT_DISTRIBUTED {
             return None;
         }
         Some(Timestamp(now.0.wrapping_add(offset)))
+    }
+
+    /// Whether the cluster has several regions or a regional group, so that the leader may be far away.
+    pub(super) fn is_distributed(&self) -> bool {
+        self.clock_offset.load(Ordering::Relaxed) != NOT_DISTRIBUTED
     }
 
     pub(super) fn enable_exact_leases(&self) {

@@ -74,6 +74,11 @@ impl Refill {
         }
     }
 
+    /// Whether the window is rolling or one second long.
+    pub const fn is_rate(self) -> bool {
+        matches!(self, Self::Rolling { .. } | Self::EverySecond)
+    }
+
     /// Whether this is a rolling window that fills within ten seconds.
     pub const fn is_fast_rolling(self) -> bool {
         matches!(self, Self::Rolling { .. }) && self.fast_fill_ms().is_some()

@@ -33,7 +33,7 @@ impl QuotaState {
         let capacity = base_capacity(budget);
         let refill = Refill::of(budget);
         // A budget with slots limits concurrent requests, not their rate.
-        let is_rate = matches!(refill, Refill::Rolling { .. } | Refill::EverySecond) && !budget.has_slots();
+        let is_rate = refill.is_rate() && !budget.has_slots();
         if is_rate && capacity < self.region_count() as u64 {
             return true; // Not even every region can have an advance.
         }

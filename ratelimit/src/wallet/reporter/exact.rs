@@ -10,10 +10,8 @@
 use super::lease_request::LeaseRequest;
 use super::local_bucket_state::LocalBucketState;
 use super::tracked::TrackedLease;
-use crate::budget::Enforcement;
 use crate::time::NodeTime;
-use crate::unit::{Amount, Unit};
-use crate::window::{Refill, is_divisible};
+use crate::unit::Amount;
 
 /// The patience is this time plus one and a half round trips. Network jitter can make evenly spaced requests reach the
 /// leader slightly early, and they should not be refused for that.
@@ -29,26 +27,6 @@ fn patience_ms(round_trip_ms: u64) -> u64 {
 }
 
 impl LocalBucketState {
-    /// Whether the local bucket uses exact leases.
-    pub(super) fn is_exact(&self) -> bool {
-        self.current().handle.shared.uses_exact_leases() && self.is_too_small_to_divide()
-    }
-
-    /// Whether the budget is a strict limit on the rate of requests that is too small to divide among the nodes.
-    pub(super) fn is_too_small_to_divide(&self) -> bool {
-        let shared = &self.current().handle.shared;
-        let terms = self.local_bucket.terms();
-        let capacity = match terms.refill {
-            Refill::Rolling { burst, .. } => burst,
-            Refill::EverySecond => terms.limit,
-            Refill::Rarely | Refill::EveryMinute | Refill::Paced => return false,
-        };
-        terms.unit == Unit::Requests
-            && !terms.has_slots
-            && terms.enforcement == Enforcement::Strict
-            && !is_divisible(capacity, shared.node_count())
-    }
-
     /// The lease request that covers all waiting requests. `need` is what the first of them lacks.
     pub(super) fn exact_request(&self, need: Amount, round_trip_ms: u64) -> LeaseRequest {
         let amount = self.first_waiting();

@@ -5,10 +5,10 @@
 //! before any request has to wait.
 
 use super::local_bucket_state::LocalBucketState;
+use super::policy::{Grant, Policy, SizedFor};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::wallet::demand::Sizing;
-use crate::window::Refill;
 
 /// The amounts to request from the leader: `need` unblocks a waiting request, and `want` also covers expected ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,24 +44,17 @@ impl LocalBucketState {
         let need = amount.saturating_sub(sizing.avail);
         let is_need_due = need > 0 && now >= self.retry_at;
 
-        // A paced bucket stands for a provider's capacity. It is leased only as it is needed, because an idle lease
-        // would keep it from refilling.
-        if self.local_bucket.refill() == Refill::Paced {
-            return is_need_due.then_some(LeaseRequest::new(need, need, amount));
+        match self.policy {
+            Policy::PerRequest(Grant::Paced) => is_need_due.then_some(LeaseRequest::new(need, need, amount)),
+            Policy::PerRequest(Grant::Exact) => is_need_due.then(|| self.exact_request(need, round_trip_ms)),
+            Policy::Shared(_) => self.request_beside_share(need, amount, now),
+            Policy::Stocked(_) if is_need_due => {
+                // After a recall, other nodes are short too, so ask for no more than the need.
+                let want = if tracked.recalled { need } else { self.want(sizing, now).max(need) };
+                Some(LeaseRequest::new(want, need, amount))
+            }
+            Policy::Stocked(_) => self.restock_request(sizing, now),
         }
-        if self.is_sharing() {
-            return self.request_beside_share(need, amount, now);
-        }
-        // A limit that is too small to divide among the nodes is leased only for waiting requests (see `exact`).
-        if self.is_exact() {
-            return is_need_due.then(|| self.exact_request(need, round_trip_ms));
-        }
-        if is_need_due {
-            // After a recall, other nodes are short too, so ask for no more than the need.
-            let want = if tracked.recalled { need } else { self.want(sizing, now).max(need) };
-            return Some(LeaseRequest::new(want, need, amount));
-        }
-        self.restock_request(sizing, now)
     }
 
     /// The request for more than the share provides. With one-second windows, waiting requests may take what is still
@@ -96,12 +89,13 @@ impl LocalBucketState {
         }
 
         // With a distant leader, the balance is kept at a minimum, so that requests need not wait for a round trip.
-        let below_min = self.min_for_distant_leader(now).saturating_sub(sizing.avail);
+        let below_min = self.min_for_distant_leader().saturating_sub(sizing.avail);
         let want = want.max(below_min);
         // The lease is too small if what is missing (`want`) exceeds what is left, as happens when spending rises. That
         // does not count after a partial grant, because the leader had no more to give.
-        let is_outgrown =
-            self.last_shortfall == 0 && want > sizing.avail && self.local_bucket.refill().is_slow();
+        let is_outgrown = self.last_shortfall == 0
+            && want > sizing.avail
+            && self.policy == Policy::Stocked(SizedFor::Spend);
         let is_half_used = sizing.avail < self.last_grant.div_ceil(2);
         let is_low = below_min > 0 || is_outgrown || is_half_used;
         let should_ask = is_low && want > 0 && self.is_used(now, sizing.round_trip_ms);

@@ -1,18 +1,8 @@
-//! Decides how much a node asks the leader to add to a lease. A larger lease saves round trips, but if the machine is
-//! lost, all of its leases count as spent.
-//!
-//! A request *reserves* the most that it can cost, and then often *spends* a thousandth of that. Which of the two sizes
-//! the lease depends on how soon the bucket recovers from such a loss:
-//!
-//! | bucket | the lease is sized for | measured by |
-//! | --- | --- | --- |
-//! | refills within a minute | what requests reserve | `self.demand` |
-//! | takes longer (a *slow* bucket) | what requests spend, to keep it small; see `target_balance` | `self.spend` |
-//!
-//! [`Sizing`] describes the local bucket now: its unreserved balance (`avail`), the amount that requests are waiting
-//! for (`backlog`), and the size of the last reservation (`typical`).
+//! Decides how much a node asks the leader to add to a stocked lease. A larger lease saves round trips, but if the machine
+//! is lost, all of its leases count as spent.
 
 use super::local_bucket_state::{LocalBucketState, MINOR_DIVISOR};
+use super::policy::{Policy, SizedFor};
 use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -46,7 +36,7 @@ impl LocalBucketState {
 
     /// The amount to add for the requests that are waiting or expected.
     fn want_for_requests(&self, sizing: Sizing) -> Amount {
-        if self.local_bucket.refill().is_slow() {
+        if self.policy == Policy::Stocked(SizedFor::Spend) {
             return amount_to_reach(self.target_balance(sizing), sizing);
         }
         let has_lease = self.current().id().is_some();
@@ -70,7 +60,7 @@ impl LocalBucketState {
     pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
         // The next window's lease starts empty, and no request is waiting for it.
         let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
-        if self.local_bucket.refill().is_slow() {
+        if self.policy == Policy::Stocked(SizedFor::Spend) {
             // The lease covers at least one reservation or, if that is less, the actual cost of a few requests.
             let one_request = sizing.typical.min(self.cost_of_kept_requests());
             return self.target_balance(sizing).max(one_request).max(1);
@@ -123,11 +113,9 @@ impl LocalBucketState {
 
     /// The balance to keep because the leader may be in another region: one request's worth, so that even a rare caller
     /// does not wait for a slow round trip. It is 0 in a cluster with one region.
-    pub(super) fn min_for_distant_leader(&self, now: NodeTime) -> Amount {
+    pub(super) fn min_for_distant_leader(&self) -> Amount {
         let handle = &self.current().handle;
-        // The wallet is given the cluster time only if the cluster has several regions or a regional group.
-        let may_be_distant = handle.shared.cluster_time(now).is_some();
-        if may_be_distant { handle.balance.typical().max(1) } else { 0 }
+        if handle.shared.is_distributed() { handle.balance.typical().max(1) } else { 0 }
     }
 }
 

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::policy::{Load, Policy};
 use super::restock::Race;
-use super::sharing::Sharing;
+use super::sharing::{ShareState, Waits};
 use super::shrink::Shrinking;
 use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
@@ -44,7 +45,10 @@ pub(super) struct LocalBucketState {
     pub(super) waiting: BTreeMap<u64, Amount>,
     /// The sum of the amounts in `waiting`.
     pub(super) backlog: Amount,
-    pub(super) sharing: Sharing,
+    pub(super) policy: Policy,
+    pub(super) waits: Waits,
+    /// Set while the policy is `Shared`.
+    pub(super) share_state: Option<Box<ShareState>>,
     /// The rate at which requests take from the lease, including what they only reserve.
     pub(super) demand: Demand,
     /// The rate at which settled requests spend.
@@ -91,13 +95,16 @@ pub(super) struct LocalBucketState {
 impl LocalBucketState {
     pub(super) fn new(local_bucket: Arc<LocalBucket>) -> Self {
         let current = TrackedLease::new(local_bucket.current.load(), Role::Current);
+        let policy = Policy::choose(&local_bucket.terms(), &current.handle.shared, Load::Light);
         Self {
             local_bucket,
             leases: vec![current],
             used_allowance: UsedAllowance::default(),
             waiting: BTreeMap::new(),
             backlog: 0,
-            sharing: Sharing::paused_until(NodeTime(0)),
+            policy,
+            waits: Waits::default(),
+            share_state: None,
             demand: Demand::default(),
             spend: Demand::default(),
             shrinking: Shrinking::default(),
@@ -130,6 +137,14 @@ impl LocalBucketState {
     pub(super) fn current_mut(&mut self) -> &mut TrackedLease {
         let current = self.leases.iter_mut().find(|tracked| tracked.role == Role::Current);
         current.expect("a local bucket always has a current balance")
+    }
+
+    /// The policy that the local bucket would have under `load`.
+    pub(super) fn policy_under(&self, load: Load) -> Policy {
+        let terms = self.local_bucket.terms();
+        // No share could pay for a request that exceeds the whole bucket.
+        let load = if self.first_waiting() > terms.capacity() { Load::Light } else { load };
+        Policy::choose(&terms, &self.current().handle.shared, load)
     }
 
     /// The position of a lease in `leases`.

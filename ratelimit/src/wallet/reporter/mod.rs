@@ -18,6 +18,7 @@ mod lease_share;
 mod lease_size;
 mod lease_switch;
 mod local_bucket_state;
+mod policy;
 mod recall;
 mod receive;
 mod restock;
@@ -48,6 +49,7 @@ pub(super) use backlog::LARGE_BACKLOG_ROWS;
 #[cfg(test)]
 pub(super) use backlog::MAX_BACKLOG_ROWS;
 use local_bucket_state::LocalBucketState;
+use policy::Load;
 use send::InFlightBatch;
 use wait::Waiter;
 pub use wait::{Enqueued, Ticket, WaitResult};
@@ -313,6 +315,9 @@ impl Reporter {
 /// is what a node may spend without a lease, grows at once, but shrinks only by the part that is not in use.
 fn change_terms(entry: &mut LocalBucketState, terms: &Terms) {
     entry.local_bucket.set_terms(terms);
+    if !entry.is_sharing() {
+        entry.policy = entry.policy_under(Load::Light);
+    }
     entry.local_bucket.clear_denials();
     entry.adjust_allowances();
 }

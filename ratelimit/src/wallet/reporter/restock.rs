@@ -5,6 +5,7 @@
 //! more than a minute to refill.
 
 use super::local_bucket_state::LocalBucketState;
+use super::policy::{Policy, SizedFor};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
@@ -37,8 +38,8 @@ impl LocalBucketState {
         if self.last_race == Race::Entered {
             self.last_race = Race::Won;
         }
-        if more >= want && self.local_bucket.refill().is_slow() {
-            // A slow bucket's lease is topped up to a target, so the grant may be tiny. Base the low watermark on the
+        if more >= want && self.policy == Policy::Stocked(SizedFor::Spend) {
+            // Such a lease is topped up to a target, so the grant may be tiny. Base the low watermark on the
             // whole balance that is left once the waiters are served.
             let avail = self.current().handle.balance.lease.avail();
             self.set_last_grant(avail.saturating_sub(self.backlog).max(1));

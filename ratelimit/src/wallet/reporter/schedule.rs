@@ -63,7 +63,7 @@ impl LocalBucketState {
         if self.is_sharing() {
             return None; // Shares of later windows are requested by `windows_to_request`.
         }
-        if self.is_too_small_to_divide() {
+        if self.local_bucket.terms().is_too_small_to_divide(self.current().handle.shared.node_count()) {
             return None; // An unused lease would be missing on the other nodes.
         }
         // `window` is in cluster time. `until` is when the lease ends on this node's clock.
@@ -109,7 +109,7 @@ impl LocalBucketState {
 
         // Part of the lease may be returned, after a recall or because no request has needed it.
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
-        let shrink = self.shrink_check_at(now, round_trip_ms);
+        let shrink = self.shrink_check_at(round_trip_ms);
 
         let events = [rollover, window_end, idle, retry, unleased_report, surplus, shrink, self.return_at];
         events.into_iter().chain([self.prefetch_at(), self.shares_due_at(now)]).flatten().min()

@@ -6,7 +6,6 @@
 
 use super::demand_history::RecentDemand;
 use super::local_bucket_state::LocalBucketState;
-use super::sharing::Sharing;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
@@ -21,7 +20,7 @@ impl LocalBucketState {
     pub(super) fn refuse_overload(&mut self, amount: Amount, now: NodeTime) -> Option<u64> {
         let taken = self.current().taken();
         let backlog = self.backlog;
-        let Sharing::On(state) = &mut self.sharing else { return None };
+        let Some(state) = &mut self.share_state else { return None };
         let share = state.current_share?;
         // A share that is as large as the node asked for shows no overload. An empty one has no rate to compute with.
         if share.size >= share.asked || share.size == 0 {

@@ -8,7 +8,8 @@
 
 use super::demand_history::{RecentDemand, SAMPLE_MS};
 use super::local_bucket_state::LocalBucketState;
-use super::sharing::{BUSY_MS, GrantedShare, PAUSE_MS, ShareState, Sharing, max_request_interval_ms};
+use super::policy::{Load, Policy};
+use super::sharing::{BUSY_MS, GrantedShare, PAUSE_MS, ShareState, max_request_interval_ms};
 use super::tracked::{Role, TrackedLease};
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -38,9 +39,9 @@ enum ShareDecision {
 impl LocalBucketState {
     /// Refills and resizes the shares, or stops sharing. Returns whether the leader should be told something now.
     pub(super) fn maintain_shares(&mut self, now: NodeTime, round_trip_ms: u64) -> bool {
-        let Some(&ShareState { refill, fill_ms, .. }) = self.share_state() else { return false };
+        let Some(&ShareState { fill_ms, .. }) = self.share_state.as_deref() else { return false };
         // The budget may have been redefined since sharing started.
-        let may_continue = self.can_share(now) && self.local_bucket.terms().refill == refill;
+        let may_continue = self.policy_under(Load::Steady) == self.policy;
         if may_continue && self.has_rolling_share() {
             self.current_mut().refill_share(fill_ms, now);
         }
@@ -89,7 +90,7 @@ impl LocalBucketState {
         // Running requests occupy part of a rolling share, but no part of a later window's share.
         let occupied = if self.has_rolling_share() { reserved } else { 0 };
         let size = recent.share_size(self.backlog, fill_ms).saturating_add(occupied);
-        let Sharing::On(state) = &mut self.sharing else { return ShareDecision::StopUntil(now) };
+        let Some(state) = &mut self.share_state else { return ShareDecision::StopUntil(now) };
         state.demand.update_wanted_size(size.clamp(request_size.min(MAX_AMOUNT), MAX_AMOUNT), now);
         ShareDecision::Want(state.demand.wanted_size())
     }
@@ -102,7 +103,7 @@ impl LocalBucketState {
         let is_large_enough = self.shares().any(|tracked| tracked.capacity() >= request_size);
         let would_lease_help = self.first_waiting() > 0 && self.has_rolling_share();
         let give_up_ms = self.give_up_ms(request_size);
-        let Sharing::On(state) = &mut self.sharing else { return false };
+        let Some(state) = &mut self.share_state else { return false };
         if is_large_enough {
             state.too_small_since = None;
             return false;
@@ -123,7 +124,7 @@ impl LocalBucketState {
     /// Updates the demand history, and returns the recent demand. `None` if the local bucket is not sharing.
     fn sample_share_demand(&mut self, now: NodeTime) -> Option<RecentDemand> {
         let current_demand = self.current().taken().saturating_add(self.backlog);
-        let Sharing::On(state) = &mut self.sharing else { return None };
+        let Some(state) = &mut self.share_state else { return None };
         Some(state.demand.sample(current_demand, now))
     }
 
@@ -146,7 +147,7 @@ impl LocalBucketState {
     pub(super) fn set_share_size(&mut self, position: usize, size: Amount, asked: Amount) {
         let tracked = &mut self.leases[position];
         if tracked.role == Role::Current
-            && let Sharing::On(state) = &mut self.sharing
+            && let Some(state) = &mut self.share_state
         {
             state.current_share = Some(GrantedShare { size, asked });
         }
@@ -158,8 +159,8 @@ impl LocalBucketState {
 
     /// The start of each one-second window within the next `LEAD_MS` that has no share yet, and the size to ask for.
     pub(super) fn windows_to_request(&self, now: NodeTime) -> Vec<(Timestamp, Amount)> {
-        let Some(state) = self.share_state() else { return Vec::new() };
-        if state.refill != Refill::EverySecond {
+        let Some(state) = self.share_state.as_deref() else { return Vec::new() };
+        if self.policy != Policy::Shared(Refill::EverySecond) {
             return Vec::new();
         }
         let Some(Timestamp(now_ms)) = self.current().handle.shared.cluster_time(now) else {
@@ -181,7 +182,7 @@ impl LocalBucketState {
 
     /// When `maintain_shares` should run next: for the next refill or the next sample of the demand.
     pub(super) fn shares_due_at(&self, now: NodeTime) -> Option<NodeTime> {
-        let fill_ms = self.share_state()?.fill_ms;
+        let fill_ms = self.share_state.as_deref()?.fill_ms;
         let next_sample = now.plus(SAMPLE_MS);
         match self.current().next_refill(fill_ms, now) {
             Some(next_refill) => Some(next_refill.clamp(now.plus(MIN_REFILL_MS), next_sample)),

@@ -1,10 +1,10 @@
 //! Returns the part of a lease that no request needs, so that a lost machine takes little with it.
 //!
-//! This applies only to *slow* buckets, which take more than a minute to refill. Every few seconds, the node checks the
-//! lowest balance that the lease has had. What stayed untouched, beyond an amount that is always kept, goes back with
-//! the next batch. The *target* is the balance that `lease_size` restocks the lease to.
+//! Every few seconds, the node checks the lowest balance that a lease sized for spend has had. What stayed untouched,
+//! beyond an amount that is always kept, goes back with the next batch.
 
 use super::local_bucket_state::LocalBucketState;
+use super::policy::{Policy, SizedFor};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
@@ -31,7 +31,7 @@ pub(super) struct Shrinking {
 impl LocalBucketState {
     /// The balance below which a lease never shrinks: enough for the next few requests, and for one whole reservation
     /// if that is negligible compared with the limit.
-    fn min_kept(&self, now: NodeTime) -> Amount {
+    fn min_kept(&self) -> Amount {
         let for_target = self.min_target_balance().saturating_mul(KEPT_TARGETS);
         let reservation = self.current().handle.balance.typical();
         let is_affordable = reservation <= self.local_bucket.limit() / KEPT_RESERVATION_DIVISOR;
@@ -39,7 +39,7 @@ impl LocalBucketState {
         self.cost_of_kept_requests()
             .max(for_target)
             .max(for_reservation)
-            .saturating_add(self.min_for_distant_leader(now))
+            .saturating_add(self.min_for_distant_leader())
     }
 
     /// What `KEPT_REQUESTS` requests cost, judging by the last one that was settled.
@@ -48,21 +48,21 @@ impl LocalBucketState {
     }
 
     /// The amount that no request has needed since the last check, and that is not expected to be needed.
-    fn unneeded(&self, now: NodeTime, round_trip_ms: u64) -> Amount {
+    fn unneeded(&self, round_trip_ms: u64) -> Amount {
         if !self.waiting.is_empty() {
             return 0;
         }
         let sizing = self.sizing(round_trip_ms);
-        let kept = self.target_balance(sizing).saturating_mul(KEPT_TARGETS).max(self.min_kept(now));
+        let kept = self.target_balance(sizing).saturating_mul(KEPT_TARGETS).max(self.min_kept());
         let untouched = self.current().handle.usage.lowest_balance().min(sizing.avail);
         untouched.saturating_sub(kept).saturating_sub(self.local_bucket.wanted_for_streams())
     }
 
     /// When to look for an unneeded amount. `None` if the lease cannot shrink.
-    pub(super) fn shrink_check_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
+    pub(super) fn shrink_check_at(&self, round_trip_ms: u64) -> Option<NodeTime> {
         let parts = self.current().handle.balance.lease.parts();
         let unspent = parts.avail.saturating_add(parts.held().unwrap_or(0));
-        if !self.local_bucket.refill().is_slow() || unspent <= self.min_kept(now) {
+        if self.policy != Policy::Stocked(SizedFor::Spend) || unspent <= self.min_kept() {
             return None;
         }
         let period_ms = SHRINK_AFTER_MS + SHRINK_ROUND_TRIPS * round_trip_ms;
@@ -71,10 +71,10 @@ impl LocalBucketState {
 
     /// Looks for an unneeded amount if it is time to. Returns whether there is one to report.
     pub(super) fn check_for_unneeded(&mut self, now: NodeTime, round_trip_ms: u64) -> bool {
-        if self.shrink_check_at(now, round_trip_ms).is_none_or(|at| at > now) {
+        if self.shrink_check_at(round_trip_ms).is_none_or(|at| at > now) {
             return false;
         }
-        self.shrinking = Shrinking { checked_at: now, is_due: self.unneeded(now, round_trip_ms) > 0 };
+        self.shrinking = Shrinking { checked_at: now, is_due: self.unneeded(round_trip_ms) > 0 };
         if !self.shrinking.is_due {
             let handle = &self.current().handle;
             // Track the lowest balance afresh for the next check. If there is an amount to return, `shrink` does this.
@@ -92,7 +92,7 @@ impl LocalBucketState {
         self.shrinking.is_due = false;
 
         let handle = &self.current().handle;
-        handle.balance.lease.withdraw(self.unneeded(now, round_trip_ms));
+        handle.balance.lease.withdraw(self.unneeded(round_trip_ms));
         let avail = handle.balance.lease.avail();
         handle.usage.begin_period(avail);
         self.shrinking.checked_at = now;
