@@ -1,4 +1,4 @@
-//! Estimates a local bucket's spend rate and sizes its leases. It uses only integers, so simulations replay exactly.
+//! The node's one estimator of demand, which sizes leases and shares. It uses only integers, so simulations replay exactly.
 //!
 //! The amount to request is `want = r*T + z*sigma*sqrt(T) + backlog - avail`. `r` and `sigma` are moving averages of
 //! the spend rate and its standard deviation, `T` is how long the lease should last (its horizon), and `z` is
@@ -10,6 +10,8 @@ use crate::unit::{Amount, MAX_AMOUNT};
 /// Half-life of the moving averages. A lease follows a change in traffic within seconds, but a pause between two
 /// requests does not shrink it to nothing.
 const HALF_LIFE_MS: u64 = 2_000;
+/// The time that the averages describe: four half-lives.
+pub(super) const MEMORY_MS: u64 = 4 * HALF_LIFE_MS;
 /// A lease covers two standard deviations above the mean, so about 1 lease in 40 runs out early.
 const DEVIATIONS: u128 = 2;
 /// Min time that a lease is sized for: about the longest leader election that should go unnoticed.
@@ -34,6 +36,8 @@ pub(super) struct Demand {
     rate: u128,
     /// Variance of the amount taken per second, in squared units.
     variance: u128,
+    /// The weight that samples have in the averages, which start at 0. It rises towards `FULL_WEIGHT`.
+    sampled_weight: u128,
     sampled_at: Option<NodeTime>,
     /// The total taken at the last sample.
     taken: Amount,
@@ -76,6 +80,7 @@ impl Demand {
 
         self.rate = blend(self.rate, observed, weight);
         self.variance = blend(self.variance, variance, weight);
+        self.sampled_weight = blend(self.sampled_weight, u128::from(FULL_WEIGHT), weight);
         self.sampled_at = Some(now);
         self.taken = taken;
     }
@@ -88,6 +93,12 @@ impl Demand {
     /// The average amount taken in `ms` milliseconds.
     pub(super) fn expected_in_ms(&self, ms: u64) -> Amount {
         clamp_amount(self.rate * u128::from(ms) / 1_000 / RATE_SCALE)
+    }
+
+    /// Like `expected_in_ms`, but the time before the first sample does not count as idle.
+    pub(super) fn observed_in_ms(&self, ms: u64) -> Amount {
+        let rate = (self.rate * u128::from(FULL_WEIGHT)).checked_div(self.sampled_weight).unwrap_or(0);
+        clamp_amount(rate.saturating_mul(u128::from(ms)) / 1_000 / RATE_SCALE)
     }
 
     /// How long a lease should last.

@@ -9,7 +9,6 @@
 
 mod backlog;
 mod clocks;
-mod demand_history;
 mod exact;
 mod install;
 mod items;
@@ -25,6 +24,7 @@ mod restock;
 mod schedule;
 mod send;
 mod share_overload;
+mod share_size;
 mod share_upkeep;
 mod sharing;
 mod shrink;

@@ -4,8 +4,8 @@
 //! A share of size `n` serves `n` units per *fill time* (`fill_ms`). The *backlog* is the amount that requests are
 //! waiting for.
 
-use super::demand_history::RecentDemand;
 use super::local_bucket_state::LocalBucketState;
+use super::share_size::RecentDemand;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
@@ -27,7 +27,7 @@ impl LocalBucketState {
             return None;
         }
 
-        let recent = state.demand.sample(taken.saturating_add(backlog), now);
+        let recent = state.sizer.sample(taken.saturating_add(backlog), now);
         let rate = ShareRate { size: share.size, fill_ms: state.fill_ms };
         let is_warming_up = recent.elapsed_ms < WARM_UP_MS;
         // With only one request in the queue, a small share would often be idle until the next one arrives.
@@ -36,7 +36,7 @@ impl LocalBucketState {
             return None;
         }
         // The refused request still counts as demand, although it never takes from the share.
-        state.demand.add_past_demand(amount);
+        state.sizer.add_past_demand(amount);
         Some(rate.ms_to_serve(backlog.saturating_add(amount)).max(1))
     }
 }
@@ -55,11 +55,11 @@ impl ShareRate {
         // delays are estimated for a share that is larger by one request.
         let best_case = Self { size: self.size.saturating_add(request_size), ..self };
         // For example, a share that needs 12 s to serve the demand of the last 8 s is 4 s behind.
-        let behind_ms = best_case.ms_to_serve(recent.amount).saturating_sub(recent.elapsed_ms);
+        let behind_ms = best_case.ms_to_serve(recent.amount()).saturating_sub(recent.elapsed_ms);
         if behind_ms > MAX_QUEUE_MS {
             return true;
         }
-        let is_behind = self.ms_to_serve(recent.amount) > recent.elapsed_ms;
+        let is_behind = self.ms_to_serve(recent.amount()) > recent.elapsed_ms;
         is_behind && best_case.ms_to_serve(backlog) > MAX_QUEUE_MS
     }
 

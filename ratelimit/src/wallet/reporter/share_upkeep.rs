@@ -6,9 +6,9 @@
 //! requests are waiting for. A share's *capacity* is what it has been granted so far, which may be less than the *size*
 //! that the leader has promised.
 
-use super::demand_history::{RecentDemand, SAMPLE_MS};
 use super::local_bucket_state::LocalBucketState;
 use super::policy::{Load, Policy};
+use super::share_size::{RecentDemand, SAMPLE_MS};
 use super::sharing::{BUSY_MS, GrantedShare, PAUSE_MS, ShareState, max_request_interval_ms};
 use super::tracked::{Role, TrackedLease};
 use crate::time::{NodeTime, Timestamp};
@@ -91,8 +91,8 @@ impl LocalBucketState {
         let occupied = if self.has_rolling_share() { reserved } else { 0 };
         let size = recent.share_size(self.backlog, fill_ms).saturating_add(occupied);
         let Some(state) = &mut self.share_state else { return ShareDecision::StopUntil(now) };
-        state.demand.update_wanted_size(size.clamp(request_size.min(MAX_AMOUNT), MAX_AMOUNT), now);
-        ShareDecision::Want(state.demand.wanted_size())
+        state.sizer.update_wanted_size(size.clamp(request_size.min(MAX_AMOUNT), MAX_AMOUNT), now);
+        ShareDecision::Want(state.sizer.wanted_size())
     }
 
     /// Tracks how long every share has been too small for a request, and returns whether to try ordinary leases.
@@ -121,11 +121,11 @@ impl LocalBucketState {
         }
     }
 
-    /// Updates the demand history, and returns the recent demand. `None` if the local bucket is not sharing.
+    /// Samples the demand, and returns the recent demand. `None` if the local bucket is not sharing.
     fn sample_share_demand(&mut self, now: NodeTime) -> Option<RecentDemand> {
         let current_demand = self.current().taken().saturating_add(self.backlog);
         let Some(state) = &mut self.share_state else { return None };
-        Some(state.demand.sample(current_demand, now))
+        Some(state.sizer.sample(current_demand, now))
     }
 
     /// Whether this node uses its share too rarely to keep it.
@@ -133,7 +133,7 @@ impl LocalBucketState {
     /// If six nodes rarely use their shares of a bucket of 10 requests, busier nodes are left with only 4. So in such a
     /// bucket, a node must serve about one request per fill time.
     fn is_wasteful(&self, recent: RecentDemand, request_size: Amount, fill_ms: u64) -> bool {
-        let recent_requests = recent.amount / request_size;
+        let recent_requests = recent.amount() / request_size;
         let required_requests =
             (recent.elapsed_ms / max_request_interval_ms(fill_ms)).max(MIN_STEADY_REQUESTS);
         self.are_shares_scarce() && recent_requests < required_requests
@@ -174,7 +174,7 @@ impl LocalBucketState {
         let mut windows = Vec::new();
         let mut start_ms = covered_until_ms.unwrap_or(0).max(next_window_ms);
         while start_ms <= now_ms + LEAD_MS {
-            windows.push((Timestamp(start_ms), state.demand.wanted_size()));
+            windows.push((Timestamp(start_ms), state.sizer.wanted_size()));
             start_ms += SECOND_MS;
         }
         windows

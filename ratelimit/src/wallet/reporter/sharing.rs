@@ -4,9 +4,9 @@
 //! The share of a rolling bucket is the current lease, which this node refills. With windows of one second, the node gets
 //! a separate share of each window in advance.
 
-use super::demand_history::DemandHistory;
 use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::policy::{Load, Policy};
+use super::share_size::ShareSizer;
 use super::tracked::{Role, TrackedLease};
 use crate::time::NodeTime;
 use crate::unit::Amount;
@@ -32,7 +32,7 @@ pub(super) struct Waits {
 pub(super) struct ShareState {
     /// The time in which an empty bucket fills.
     pub(super) fill_ms: u64,
-    pub(super) demand: DemandHistory,
+    pub(super) sizer: ShareSizer,
     /// The share that pays for requests now. `None` until its size is known.
     pub(super) current_share: Option<GrantedShare>,
     /// Since when no share has been large enough for a request.
@@ -104,8 +104,8 @@ impl LocalBucketState {
     fn start_sharing(&mut self, refill: Refill, now: NodeTime) {
         let fill_ms = refill.fast_fill_ms().expect("only a fast bucket is shared");
         let wanted = self.backlog.max(1);
-        let demand = DemandHistory::new(self.current().taken() + self.backlog, wanted, now);
-        let state = ShareState { fill_ms, demand, current_share: None, too_small_since: None };
+        let sizer = ShareSizer::new(self.current().taken() + self.backlog, wanted, now);
+        let state = ShareState { fill_ms, sizer, current_share: None, too_small_since: None };
         self.share_state = Some(Box::new(state));
         self.local_bucket.clear_denials();
         // Cancel a due prefetch of an ordinary lease for the next window.
@@ -145,7 +145,7 @@ impl LocalBucketState {
             self.stop_sharing(NodeTime(0));
         } else if let Some(state) = &mut self.share_state {
             // Sharing continues in the next window, so what this lease served still counts as demand.
-            state.demand.add_past_demand(taken);
+            state.sizer.add_past_demand(taken);
         }
     }
 

@@ -1,17 +1,11 @@
-//! Measures the recent demand for a local bucket that uses shares, and computes the share size that would serve it.
-//! The module `share_upkeep` asks the leader for that size.
-//!
-//! *Demand* is the total amount of the clients' requests, whether they were served, are waiting, or were refused for
-//! overload. A share of size `n` serves `n` units per *fill time*, which is the time that the bucket needs to refill
-//! completely.
-
-use std::collections::VecDeque;
+//! Computes the size of the share that would serve a local bucket's demand: its clients' requests, whether they were
+//! served, are waiting, or were refused for overload. A share of size `n` serves `n` units in the time that the bucket
+//! needs to fill.
 
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::demand::{Demand, MEMORY_MS};
 
-/// Demand is averaged over this time.
-const HISTORY_MS: u64 = 8_000;
 /// The interval between two samples of the demand.
 pub(super) const SAMPLE_MS: u64 = 250;
 /// Demand is averaged over at least this time, so that the first few requests do not look like a high rate.
@@ -31,11 +25,14 @@ const SHRINK_DIVISOR: u64 = 8;
 
 /// The demand since a local bucket began to use shares.
 #[derive(Debug)]
-pub(super) struct DemandHistory {
+pub(super) struct ShareSizer {
     /// The demand that the current lease does not show: what earlier leases served, and what was refused.
     past_demand: Amount,
-    /// The running total of the demand at each sample time, oldest first. Never empty.
-    samples: VecDeque<(NodeTime, Amount)>,
+    /// The highest total so far. The total falls when a reservation is released, which must not count as new demand when
+    /// it rises again.
+    total: Amount,
+    average: Demand,
+    started_at: NodeTime,
     /// The share size to ask the leader for.
     wanted_size: Amount,
     /// When the demand was last not clearly lower than `wanted_size`. The delay before shrinking counts from here.
@@ -45,33 +42,44 @@ pub(super) struct DemandHistory {
 /// The demand of the last `elapsed_ms`.
 #[derive(Clone, Copy)]
 pub(super) struct RecentDemand {
-    pub(super) amount: Amount,
+    pub(super) hundredths: Amount,
     pub(super) elapsed_ms: u64,
 }
 
 impl RecentDemand {
+    /// The demand in whole units.
+    pub(super) const fn amount(self) -> Amount {
+        self.hundredths.saturating_add(50) / 100
+    }
+
     /// The share size that serves this demand with a margin, and also the waiting requests (`backlog`).
     ///
     /// For example, take a fill time of 1 s, a demand of 80 in 8 s and a backlog of 6. The demand is 10 per fill time,
     /// or 11 with the margin. Serving the backlog within 2 s takes another 3, so the size is 14.
     pub(super) fn share_size(self, backlog: Amount, fill_ms: u64) -> Amount {
-        // Converts "`amount` in `ms`" to hundredths of a unit per fill time.
-        let hundredths_per_fill =
-            |amount: Amount, ms: u64| u128::from(amount) * u128::from(fill_ms) * 100 / u128::from(ms);
-        let averaging_ms = self.elapsed_ms.max(MIN_AVERAGING_MS);
-        let for_rate = hundredths_per_fill(self.amount, averaging_ms) * MARGIN_PERCENT / 100;
-        let for_backlog = hundredths_per_fill(backlog, CATCH_UP_MS);
+        let averaging_ms = u128::from(self.elapsed_ms.max(MIN_AVERAGING_MS));
+        let hundredths_per_fill = u128::from(self.hundredths) * u128::from(fill_ms) / averaging_ms;
+        let for_rate = hundredths_per_fill * MARGIN_PERCENT / 100;
+        let for_backlog = 100 * u128::from(backlog) * u128::from(fill_ms) / u128::from(CATCH_UP_MS);
 
         let rounding = 100 - ROUND_UP_FROM_HUNDREDTHS;
         Amount::try_from((for_rate + for_backlog + rounding) / 100).unwrap_or(MAX_AMOUNT)
     }
 }
 
-impl DemandHistory {
-    /// Starts a history. `current_demand` is as in [`Self::sample`].
+impl ShareSizer {
+    /// `current_demand` is as in [`Self::sample`].
     pub(super) fn new(current_demand: Amount, wanted_size: Amount, now: NodeTime) -> Self {
-        let samples = VecDeque::from([(now, current_demand)]);
-        Self { past_demand: 0, samples, wanted_size, justified_at: now }
+        let mut average = Demand::default();
+        average.sample(current_demand, now);
+        Self {
+            past_demand: 0,
+            total: current_demand,
+            average,
+            started_at: now,
+            wanted_size,
+            justified_at: now,
+        }
     }
 
     /// Counts demand that the current lease will not show: that of a retired lease, or of a refused request.
@@ -79,19 +87,13 @@ impl DemandHistory {
         self.past_demand = self.past_demand.saturating_add(amount);
     }
 
-    /// Takes a sample if one is due, and returns the demand since the oldest sample. `current_demand` is the total
-    /// that requests have taken from the current lease, plus what they are waiting for.
+    /// Takes a sample, and returns the recent demand. `current_demand` is the total that requests have taken from the
+    /// current lease, plus what they are waiting for.
     pub(super) fn sample(&mut self, current_demand: Amount, now: NodeTime) -> RecentDemand {
-        let total = self.past_demand.saturating_add(current_demand);
-        if self.samples.back().is_none_or(|(at, _)| now.since(*at) >= SAMPLE_MS) {
-            self.samples.push_back((now, total));
-        }
-        // Drop the oldest sample only if the second oldest still reaches back far enough.
-        while self.samples.get(1).is_some_and(|(at, _)| now.since(*at) >= HISTORY_MS) {
-            self.samples.pop_front();
-        }
-        let (oldest_at, oldest_total) = self.samples[0];
-        RecentDemand { amount: total.saturating_sub(oldest_total), elapsed_ms: now.since(oldest_at) }
+        self.total = self.total.max(self.past_demand.saturating_add(current_demand));
+        self.average.sample(self.total, now);
+        let elapsed_ms = now.since(self.started_at).min(MEMORY_MS);
+        RecentDemand { hundredths: self.average.observed_in_ms(100 * elapsed_ms), elapsed_ms }
     }
 
     /// The share size to ask the leader for.
