@@ -15,7 +15,7 @@ use tollgate_ratelimit::quota_state::outcome::{
 use tollgate_ratelimit::quota_state::rows::{Row, RowKey};
 use tollgate_ratelimit::time::{NodeTime, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::wallet::{LocalBucket, Part, Settings, Terms, Wallet};
+use tollgate_ratelimit::wallet::{LocalBucket, Part, Terms, Wallet};
 
 const RUNS: usize = 201;
 const PAIRS: u32 = 20_000;
@@ -61,7 +61,7 @@ fn best(run: impl Fn() -> f64) -> f64 {
 
 /// Nanoseconds a pair, of each of `threads`.
 fn pairs(threads: u32, budgets: u32, share: Share) -> f64 {
-    let wallet = Wallet::new(SessionId(1), Settings::default());
+    let wallet = Wallet::new(SessionId(1));
     let of_thread = |thread: u32| -> Vec<Arc<LocalBucket>> {
         let names = (0..budgets).map(|budget| match share {
             Share::All => (budget, 0),
@@ -111,7 +111,7 @@ fn spend(
 }
 
 fn refusals() -> f64 {
-    let wallet = Wallet::new(SessionId(1), Settings::default());
+    let wallet = Wallet::new(SessionId(1));
     let local_bucket = local_bucket(&wallet, 0, 0);
     fill(&wallet, &[vec![Arc::clone(&local_bucket)]], Verdict::Exhausted { until: Timestamp(u64::MAX / 2) });
     let parts = [Part { local_bucket: &local_bucket, amount: 700 }];

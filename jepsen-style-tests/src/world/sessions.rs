@@ -15,7 +15,7 @@ use tollgate_ratelimit::quota_state::command::{Command, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, Outcome, Rejected, UnfinishedSession,
 };
-use tollgate_ratelimit::wallet::{Settings, Wallet};
+use tollgate_ratelimit::wallet::Wallet;
 
 use super::World;
 use super::account::{AccountState, Recovery, Serving};
@@ -107,7 +107,7 @@ impl World {
             own.disk.flush(); // Earlier journals must be durable before they are reported.
             own.disk.open(opened);
         }
-        let wallet = Wallet::new(session, Settings::default());
+        let wallet = Wallet::new(session);
         own.state = AccountState::Serving(Serving { session, wallet, is_draining: false, lost: None });
 
         self.configure_shares(account);

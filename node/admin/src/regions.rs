@@ -10,11 +10,11 @@ use tollgate_cluster::state::Proposal;
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::budget::BudgetId;
 use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_ratelimit::quota_state::command::SessionId;
 use tollgate_ratelimit::quota_state::regions::{Phase, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::wallet::Settings;
 
 use super::admin_request::AdminRequest;
 use super::consensus::write_idempotent;
@@ -68,8 +68,7 @@ pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<Vec<R
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
             // Without a majority of the voters, a region can serve until its group's grant permit (the time-limited
             // right to grant leases) expires. Without a group, it can serve until its nodes' leases expire.
-            alone_s: (2 * voting <= voters.len())
-                .then(|| grant_permit_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
+            alone_s: (2 * voting <= voters.len()).then(|| grant_permit_ms.unwrap_or(VALIDITY_MS) / 1_000),
             // The other regions keep a majority without this one.
             may_be_lost: 2 * voting < voters.len(),
         }

@@ -10,12 +10,11 @@
 use super::{MINUTE_MS, Meter, UNITS_PER_MS, real, whole};
 use crate::time::NodeTime;
 use crate::unit::Amount;
+use crate::wallet::MIN_RETRY_MS;
 use crate::wallet::{RefusalReason, Refused};
 
 /// The smallest draw. Each draw costs a Raft log entry, so it should pay for several requests.
 const MIN_STEP_MS: f64 = 100.0;
-/// The pause after a denial. The wallet caches denials, so a retry rarely reaches the leader.
-const RETRY_MS: u64 = 20;
 /// The largest draw while a burst is being discarded (see `discard_burst`). Discarding stops at the first denial, so up
 /// to this much may stay in the bucket.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
@@ -184,7 +183,7 @@ impl Balance {
             // The bucket is empty or out of reach, so there is nothing more to discard.
             self.discard_ms = 0.0;
             self.doublings = self.doublings.saturating_sub(DOUBLINGS_LOST_ON_FAILURE);
-            self.retry_at = now.plus(RETRY_MS);
+            self.retry_at = now.plus(MIN_RETRY_MS);
         }
     }
 }

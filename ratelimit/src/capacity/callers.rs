@@ -8,11 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Flow, MINUTE_MS, Timing, real, whole};
+use super::{DURATION_SMOOTHING, Flow, MAX_FLOWS, MINUTE_MS, Timing, real, whole};
 use crate::time::NodeTime;
 
-/// The weight of the newest response in the averages of its duration.
-const SMOOTHING: f64 = 0.1;
 /// A response is expected to take at most the mean duration plus this many mean deviations.
 const DEVIATIONS: f64 = 2.5;
 /// The time that is left for a response besides that: for the network, and for a stream to begin.
@@ -25,8 +23,6 @@ const MIN_DEPARTURES: u32 = 4;
 const MIN_PATIENCE_MS: f64 = 1_000.0;
 /// A shortened wait grows by this factor per minute, because the callers may have changed.
 const GROWTH_PER_MINUTE: f64 = 1.2;
-/// Callers can choose their owner, such as an end user, so the number of flows is bounded.
-const MAX_FLOWS: usize = 4_096;
 
 /// What is known about the callers of each flow on this node.
 #[derive(Debug, Default)]
@@ -72,8 +68,8 @@ impl Callers {
         let error_ms = real(duration_ms) - caller.duration_ms;
         // Update the moving averages. The first response sets the mean outright.
         if caller.duration_ms > 0.0 {
-            caller.duration_ms += error_ms * SMOOTHING;
-            caller.deviation_ms += (error_ms.abs() - caller.deviation_ms) * SMOOTHING;
+            caller.duration_ms += error_ms * DURATION_SMOOTHING;
+            caller.deviation_ms += (error_ms.abs() - caller.deviation_ms) * DURATION_SMOOTHING;
         } else {
             caller.duration_ms = real(duration_ms);
         }

@@ -63,6 +63,10 @@ use crate::unit::{Amount, Unit};
 use crate::window::{Rolling, Window};
 
 const MINUTE_MS: u64 = 60_000;
+/// The weight of the newest response in the averages of its duration.
+const DURATION_SMOOTHING: f64 = 0.1;
+/// Callers can choose their owner, such as an end user, so the number of flows is bounded.
+const MAX_FLOWS: usize = 4_096;
 /// The burst of the request limit. It is small, because providers check request rates over intervals as short as a
 /// second.
 const REQUEST_BURST_MS: u64 = 2_000;

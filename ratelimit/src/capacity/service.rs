@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Flow, Settings, real};
+use super::{Flow, MAX_FLOWS, Settings, real};
 
 /// A flow's counter decays by the factor e in this time. It is long compared with the cost of one request.
 const FLOW_DECAY_MS: f64 = 30_000.0;
@@ -25,8 +25,6 @@ const CLEAR_LEAD: f64 = 0.97;
 const LIFT: f64 = 0.9;
 /// A smaller counter is dropped.
 const MIN_TOKENS: f64 = 0.5;
-/// The max flows that a node counts. Those with the least service are dropped.
-const MAX_FLOWS: usize = 4_096;
 /// The max flows in a report. Those with the most service are reported.
 const MAX_REPORTED_FLOWS: usize = 256;
 

@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 
 use super::MINUTE_MS;
 use crate::time::NodeTime;
+use crate::window::SECOND_MS;
 
-const SECOND_MS: u64 = 1_000;
 const SECONDS_PER_MINUTE: u64 = MINUTE_MS / SECOND_MS;
 /// Traffic is steady if responses have been served for this long, and the last one within `RECENT_MS`.
 const STEADY_FOR_MS: u64 = 50_000;

@@ -68,9 +68,12 @@ use self::timeline::Timeline;
 use crate::budget::{Budget, BudgetId};
 use crate::time::Timestamp;
 
+pub(crate) use accounts::RECALL_RETRY_MS;
 pub use accounts::{ClosedWindow, Violation};
 pub use legacy::{Behavior, OldRule};
+pub(crate) use open::PREFETCH_DIVISOR;
 pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
+pub(crate) use shares::MARGIN_DIVISOR;
 pub use snapshot::{QuotaStateRestorer, RestoreError, SECTIONS};
 pub use top_ups::{AdjustmentKind, TopUps};
 pub use view::{BucketView, LeaseView};

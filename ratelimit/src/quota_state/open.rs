@@ -24,7 +24,7 @@ use crate::key::MAX_KEY_BYTES;
 use crate::time::{Span, Timestamp};
 
 /// Leases for the next window are available in the last tenth of a window.
-const PREFETCH_DIVISOR: u64 = 10;
+pub(crate) const PREFETCH_DIVISOR: u64 = 10;
 /// `bucket_ahead` opens a window at most this long before it begins.
 const MAX_AHEAD_MS: u64 = 10_000;
 

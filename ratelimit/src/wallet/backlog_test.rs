@@ -38,7 +38,7 @@ fn flood(pair: &mut Pair, key_of: impl Fn(usize) -> RowKey) -> usize {
 
 fn without_leader() -> Pair {
     let mut pair = pair();
-    pair.wallets[0] = Wallet::without_session(Settings::default());
+    pair.wallets[0] = Wallet::without_session();
     pair
 }
 

@@ -17,9 +17,9 @@ const DEVIATIONS: u128 = 2;
 /// Min time that a lease is sized for: about the longest leader election that should go unnoticed.
 const MIN_HORIZON_MS: u64 = 250;
 /// Max time that a lease is sized for. Anything held longer is unavailable to other nodes.
-const MAX_HORIZON_MS: u64 = 10_000;
+pub(super) const MAX_HORIZON_MS: u64 = 10_000;
 /// A grant arrives within this many round trips.
-const ROUND_TRIPS: u64 = 4;
+pub(super) const ROUND_TRIPS: u64 = 4;
 /// Cost model: one request to the leader for a lease costs as much as holding a typical request's amount for this long.
 const ITEM_COST_MS: u64 = 500;
 /// Fixed-point scale of rates, because many local buckets spend less than one unit per second.

@@ -38,7 +38,7 @@
 //! # use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 //! # use tollgate_ratelimit::time::{NodeTime, Timestamp};
 //! # use tollgate_ratelimit::{Command, Outcome, QuotaState, selector::BudgetSelector, unit::Unit, window::Window};
-//! use tollgate_ratelimit::wallet::{Enqueued, Part, Settings, Terms, Wallet};
+//! use tollgate_ratelimit::wallet::{Enqueued, Part, Terms, Wallet};
 //! # let (limit, enforcement, at, now) = (1_000, Enforcement::Strict, Timestamp(1), NodeTime(1));
 //! # let budget = Budget { name: "b".to_owned(), covers: BudgetSelector::default(), per: vec![], limit,
 //! #     unit: Unit::TotalTokens, window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
@@ -46,7 +46,7 @@
 //! # quota_state.apply(&Command::SetBudget(Box::new(budget.clone())), at);
 //! # quota_state.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
 //! # let name = BucketName { budget: BudgetId(1), key: Key::default() };
-//! let wallet = Wallet::new(SessionId(1), Settings::default());
+//! let wallet = Wallet::new(SessionId(1));
 //! let terms = Terms::of(&budget);
 //! let local_bucket = wallet.local_bucket(&name, &terms).expect("the wallet is not full");
 //! let waiting = Mutex::new(BTreeMap::new()); // Waiting requests by ticket.
@@ -108,42 +108,12 @@ use reporter::{LARGE_BACKLOG_ROWS, Reporter};
 use shared::SharedState;
 use sync::lock;
 
+/// While the leader recalls leases from other nodes, the lease request is retried after two round trips or this time,
+/// whichever is longer.
+pub(crate) const MIN_RETRY_MS: u64 = 20;
 /// Max local buckets per wallet. That many take about 500 MB of memory. Unreferenced local buckets without a lease are
 /// evicted.
 pub const MAX_LOCAL_BUCKETS: usize = 1_000_000;
-
-/// A wallet's reporting intervals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Settings {
-    /// Leases may be spent for this long after the node sent the last batch that the leader applied. Must match the
-    /// quota state's value.
-    pub validity_ms: u64,
-    /// The interval at which spend is reported.
-    pub report_ms: u64,
-    /// The longer interval for spend that is negligible relative to the limit. It keeps reports small on a node with
-    /// many occasional users.
-    pub report_minor_ms: u64,
-    /// The interval for usage rows if there are many, as happens with many users. If there are only a few, they are
-    /// sent with every report.
-    pub report_rows_ms: u64,
-    /// The interval for spend when less than a tenth of the bucket is left.
-    pub report_soon_ms: u64,
-    /// A batch without a response is resent after this long.
-    pub resend_ms: u64,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            validity_ms: 30_000,
-            report_ms: 1_000,
-            report_minor_ms: 30_000,
-            report_rows_ms: 5_000,
-            report_soon_ms: 100,
-            resend_ms: 500,
-        }
-    }
-}
 
 /// When an idle wallet sends heartbeats to keep its session valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,16 +141,16 @@ pub struct Wallet {
 
 impl Wallet {
     /// Creates a wallet without leases.
-    pub fn new(session: SessionId, settings: Settings) -> Arc<Self> {
+    pub fn new(session: SessionId) -> Arc<Self> {
         let shared = Arc::new(SharedState::new());
-        let reporter = Reporter::new(session, settings, Arc::clone(&shared));
+        let reporter = Reporter::new(session, Arc::clone(&shared));
         Arc::new(Self { shared, reporter: Mutex::new(reporter) })
     }
 
     /// Creates a wallet for a node that cannot reach a leader. It admits only what needs no lease, and reports that
     /// after [`Wallet::resume`].
-    pub fn without_session(settings: Settings) -> Arc<Self> {
-        let wallet = Self::new(SessionId::PENDING, settings);
+    pub fn without_session() -> Arc<Self> {
+        let wallet = Self::new(SessionId::PENDING);
         lock(&wallet.reporter).mark_lost();
         wallet
     }

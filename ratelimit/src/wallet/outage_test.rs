@@ -11,7 +11,7 @@ fn without_session(enforcement: Enforcement) -> Pair {
     let budget = budget(1_000_000, Window::Lifetime, enforcement);
     let mut pair = Pair::new(&budget, 1);
     let name = pair.local_buckets[0].name().clone();
-    pair.wallets[0] = Wallet::without_session(Settings::default());
+    pair.wallets[0] = Wallet::without_session();
     pair.local_buckets[0] = pair.wallets[0].local_bucket(&name, &Terms::of(&budget)).unwrap();
     pair
 }

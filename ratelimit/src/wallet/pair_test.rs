@@ -64,7 +64,7 @@ impl Pair {
         pair.apply(&Command::SetBudget(Box::new(budget.clone())));
         for node in 1..=nodes {
             pair.apply(&Command::OpenSession { node: NodeId(node.into()), incarnation: 1 });
-            let wallet = Wallet::new(SessionId(node), Settings::default());
+            let wallet = Wallet::new(SessionId(node));
             let name = BucketName { budget: BudgetId(1), key: Key::default() };
             pair.local_buckets.push(wallet.local_bucket(&name, &terms).unwrap());
             pair.wallets.push(wallet);

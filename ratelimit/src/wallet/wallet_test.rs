@@ -146,7 +146,7 @@ struct Harness {
 
 impl Harness {
     fn new(limit: Amount, window_ms: u64) -> Self {
-        let wallet = Wallet::new(SESSION, Settings::default());
+        let wallet = Wallet::new(SESSION);
         Self { wallet, quota_state: SmallQuotaState::new(limit, window_ms), now: 1_000, woken: Vec::new() }
     }
 

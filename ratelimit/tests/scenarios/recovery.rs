@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tollgate_ratelimit::journal::{Opened, Record, settle_previous_session};
 use tollgate_ratelimit::quota_state::command::{Command, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{BatchVerdict, Outcome, UnfinishedSession};
-use tollgate_ratelimit::wallet::{Settings, Wallet};
+use tollgate_ratelimit::wallet::Wallet;
 
 use crate::scenarios::node::{Node, Process, Wire};
 use crate::scenarios::words::Args;
@@ -80,7 +80,7 @@ impl World {
         }
         one.run += 1;
         let Some((session, earlier)) = self.open_session(name)? else { return Ok(()) };
-        let wallet = Wallet::new(session, Settings::default());
+        let wallet = Wallet::new(session);
         if self.spans_regions {
             wallet.use_shares(Some(self.now), self.clock(name)?);
             if self.addressed.is_none() {

@@ -53,7 +53,7 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum number of messages queued from one wallet. A wallet has one batch in flight, so any further message is a
 /// resend of that batch.
-const MAX_QUEUED_REQUESTS: usize = 4;
+pub(super) const MAX_QUEUED_REQUESTS: usize = 4;
 /// Maximum wait for this node to apply a new session or budget.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -30,7 +30,7 @@ use tollgate_ratelimit::quota_state::outcome::{
     BatchResponse, BatchVerdict, NotificationReason, UnfinishedSession,
 };
 use tollgate_ratelimit::time::NodeTime;
-use tollgate_ratelimit::wallet::{Settings, Wallet};
+use tollgate_ratelimit::wallet::Wallet;
 use tollgate_runtime::ticks::next_tick;
 
 use super::freshness::{Freshness, Renewal};
@@ -133,13 +133,8 @@ impl Driver {
 
     fn new(cluster: ClusterHandles, session: SessionId, journal: Arc<Journal>) -> Self {
         let has_session = session != SessionId::PENDING;
-        let settings = Settings::default();
         let shared = Arc::new(Shared {
-            wallet: if has_session {
-                Wallet::new(session, settings)
-            } else {
-                Wallet::without_session(settings)
-            },
+            wallet: if has_session { Wallet::new(session) } else { Wallet::without_session() },
             has_session: AtomicBool::new(has_session),
             earlier_spend: std::sync::OnceLock::new(),
             journal,

@@ -15,7 +15,7 @@ use tollgate_ratelimit::journal::{BootId, Opened};
 use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{Outcome, Rejected, UnfinishedSession};
 
-use super::batcher::Batcher;
+use super::batcher::{Batcher, MAX_QUEUED_REQUESTS};
 use super::freshness::ServedRevision;
 use super::link::OpenLink;
 use super::recover::write_until_applied;
@@ -30,8 +30,6 @@ use crate::transport::{Lane, Peers, Target};
 
 /// Timeout for opening the stream to the leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of messages queued for a remote leader. One batch is in flight, so any others are resends.
-const MAX_QUEUED_REQUESTS: usize = 4;
 /// How long a regional wallet waits for the cluster's leader to confirm that this process may run.
 const REGIONAL_CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -296,7 +296,7 @@ mod tests {
     use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
     use tollgate_ratelimit::journal::Opened;
     use tollgate_ratelimit::unit::Unit;
-    use tollgate_ratelimit::wallet::{Settings, Terms, Wallet};
+    use tollgate_ratelimit::wallet::{Terms, Wallet};
     use tollgate_ratelimit::window::Refill;
 
     use super::super::WalletCounters;
@@ -309,7 +309,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let opened = Opened::default();
         let shared = Arc::new(Shared {
-            wallet: Wallet::new(opened.session, Settings::default()),
+            wallet: Wallet::new(opened.session),
             journal: Arc::new(Journal::create(directory.path(), 1, opened, Handle::current()).unwrap()),
             freshness: Freshness::new(ServedRevision::default()),
             waiting: Mutex::default(),

@@ -10,11 +10,10 @@ use super::super::throttles::{Meaning, Throttle};
 use super::super::volume::Sent;
 use super::super::{Request, real, whole};
 use super::{Admission, Queue};
+use crate::capacity::DURATION_SMOOTHING;
 use crate::time::NodeTime;
 use crate::usage::Usage;
 
-/// The weight of the newest request in the average duration.
-const SMOOTHING: f64 = 0.1;
 /// During a pause, whatever the budgets refill is discarded. That stops early enough to save up for this many requests,
 /// so that they can be sent as soon as the pause ends.
 const RESUMING_REQUESTS: f64 = 2.0;
@@ -131,7 +130,7 @@ impl Queue {
         let duration_ms = now.since(admission.at);
         if was_accepted(ending) {
             // The first request sets the moving average outright.
-            let weight = if self.duration_ms > 0.0 { SMOOTHING } else { 1.0 };
+            let weight = if self.duration_ms > 0.0 { DURATION_SMOOTHING } else { 1.0 };
             self.duration_ms += (real(duration_ms) - self.duration_ms) * weight;
         }
 

@@ -24,6 +24,7 @@ pub use self::check::Violation;
 pub use self::history::ClosedWindow;
 use self::index::{BucketLookup, Index};
 use self::lease::BucketLeases;
+pub(crate) use self::lease::RECALL_RETRY_MS;
 pub(super) use self::lease::{Lease, Recall};
 use self::resize::Excess;
 use self::slab::Slab;

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::sizes::MARGIN_DIVISOR;
 use super::QuotaState;
 use super::accounts::{BucketIndex, LeaseIndex};
 use super::outcome::{LeaseNotification, NotificationReason, Verdict};

@@ -8,7 +8,7 @@ use super::ShareDemand;
 use crate::unit::Amount;
 
 /// A demand is 110 % of the traffic, so one part in this many is margin.
-const MARGIN_DIVISOR: u64 = 11;
+pub(crate) const MARGIN_DIVISOR: u64 = 11;
 /// Holders count as equally overloaded if each of their nodes needs this many requests more than an equal part.
 const OVERLOAD_REQUESTS: Amount = 3;
 

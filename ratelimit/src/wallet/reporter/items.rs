@@ -7,12 +7,10 @@
 
 use super::lease_request::LeaseRequest;
 use super::local_bucket_state::{LocalBucketState, NextLease};
+use super::send::REPORT_MS;
 use super::tracked::{Role, TrackedLease};
 use crate::quota_state::command::{Item, Keep, LeaseId, Target};
 use crate::time::NodeTime;
-
-/// Unleased spend is reported again after this long if no lease was granted.
-const UNLEASED_RETRY_MS: u64 = 1_000;
 
 /// The local bucket and request that a batch item belongs to.
 #[derive(Clone, Copy, Debug)]
@@ -102,7 +100,7 @@ impl LocalBucketState {
         let has_usable_lease = self.current().id().is_some() && current_is_open;
         if (request.is_some() && !has_usable_lease) || self.has_unleased_spend() {
             let item = request_item(Target::Current(self.local_bucket.name().clone()), request);
-            self.owed_at = Some(now.plus(UNLEASED_RETRY_MS));
+            self.owed_at = Some(now.plus(REPORT_MS));
             draft.push(item, ItemContext { index, target: ItemTarget::Current, request });
         }
 

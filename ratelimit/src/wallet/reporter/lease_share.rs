@@ -5,13 +5,11 @@
 //! example, a share of 10 that has spent 4 and refilled 3 reports 3 as settled and 3 as refilled, so the leader still
 //! counts 10 as leased. The remaining 1 is the share's *deficit*. To shrink, a share reports spend without a refill.
 
+use super::send::REPORT_MS;
 use super::tracked::TrackedLease;
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::Amount;
 use crate::window::{RefillProgress, Rolling};
-
-/// The interval between items for a share that has only minor news.
-const REPORT_MS: u64 = 1_000;
 
 /// The state of a lease that is a share.
 #[derive(Debug, Default)]

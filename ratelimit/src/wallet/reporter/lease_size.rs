@@ -3,20 +3,17 @@
 
 use super::local_bucket_state::{LocalBucketState, MINOR_DIVISOR};
 use super::policy::{Policy, SizedFor};
+use super::shrink::KEPT_REQUESTS;
 use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::wallet::demand::Sizing;
+use crate::wallet::demand::{MAX_HORIZON_MS, Sizing};
 
 /// Without a measured rate, a node asks for at most this many requests in advance.
 const REQUESTS_IN_ADVANCE: u64 = 100;
-/// Until the cost of a request is known, a lease of a slow bucket has room for this many more reservations.
-const FIRST_RESERVATIONS: u64 = 4;
 /// What a node takes as a precaution is at most the limit divided by this, so that other nodes rarely have to recall
 /// it.
 const PRECAUTION_DIVISOR: u64 = 20;
-/// A lease of a slow bucket covers this much of the node's spending, so that an election delays no request.
-const COVERED_SPEND_MS: u64 = 10_000;
 /// The number of running requests is assumed to rise by up to a quarter.
 const FLUCTUATION_DIVISOR: u64 = 4;
 
@@ -71,7 +68,7 @@ impl LocalBucketState {
     /// The unreserved balance that a lease of a slow bucket should have. It is the largest of three amounts: a minimum,
     /// what the node spends during a leader election, and what new requests are expected to reserve.
     pub(super) fn target_balance(&self, sizing: Sizing) -> Amount {
-        let recent_spend = self.spend.expected_in_ms(COVERED_SPEND_MS);
+        let recent_spend = self.spend.expected_in_ms(MAX_HORIZON_MS);
         let for_election = recent_spend.min(self.max_precaution());
 
         // Leasing all expected reservations would put too much at risk, because they are far larger than the spend. Cap
@@ -106,7 +103,7 @@ impl LocalBucketState {
             last_cost.saturating_mul(REQUESTS_IN_ADVANCE).max(reservation)
         } else {
             // No request has settled yet. All that is known of its cost is that it is at least 1.
-            reservation.saturating_mul(FIRST_RESERVATIONS).max(REQUESTS_IN_ADVANCE)
+            reservation.saturating_mul(KEPT_REQUESTS).max(REQUESTS_IN_ADVANCE)
         };
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }

@@ -40,7 +40,7 @@ use std::sync::Arc;
 
 use super::local_bucket::{LocalBucket, Terms};
 use super::shared::SharedState;
-use super::{Heartbeats, MAX_LOCAL_BUCKETS, Settings, WalletFull};
+use super::{Heartbeats, MAX_LOCAL_BUCKETS, WalletFull};
 use crate::budget::BucketName;
 use crate::quota_state::command::{LeaseId, SessionId};
 use crate::quota_state::rows::{LedgerRoom, Row, RowKey};
@@ -65,7 +65,6 @@ const FIRST_ROUND_TRIP_MS: u64 = 50;
 #[derive(Debug)]
 pub(super) struct Reporter {
     session: SessionId,
-    settings: Settings,
     shared: Arc<SharedState>,
     /// Indexes into `entries`, by bucket name.
     names: BTreeMap<BucketName, u32>,
@@ -149,10 +148,9 @@ pub struct Stats {
 }
 
 impl Reporter {
-    pub(super) fn new(session: SessionId, settings: Settings, shared: Arc<SharedState>) -> Self {
+    pub(super) fn new(session: SessionId, shared: Arc<SharedState>) -> Self {
         Self {
             session,
-            settings,
             shared,
             names: BTreeMap::new(),
             entries: Vec::new(),

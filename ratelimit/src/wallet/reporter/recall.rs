@@ -6,14 +6,12 @@
 
 use super::local_bucket_state::LocalBucketState;
 use super::tracked::Role;
+use crate::quota_state::RECALL_RETRY_MS;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
 /// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
-const KEPT_AFTER_RECALL_MS: u64 = 50;
-/// For this long after a recall, the lease is not restocked, and amounts that requests release are returned to the
-/// leader.
-pub(super) const RECALL_COOLDOWN_MS: u64 = 500;
+pub(super) const SURPLUS_CHECK_MS: u64 = 50;
 
 impl LocalBucketState {
     /// Withdraws what recalled leases do not need now, and pauses restocking.
@@ -24,8 +22,8 @@ impl LocalBucketState {
         if self.current().recalled {
             // The leader has nothing to spare, so stop leasing in advance for running streams.
             self.local_bucket.streams.set_obtainable(0);
-            self.quiet_until = now.plus(RECALL_COOLDOWN_MS);
-            self.recalled_until = now.plus(RECALL_COOLDOWN_MS);
+            self.quiet_until = now.plus(RECALL_RETRY_MS);
+            self.recalled_until = now.plus(RECALL_RETRY_MS);
         }
         if self.has_surplus(now) {
             let lease = &self.current().handle.balance.lease;
@@ -53,7 +51,7 @@ impl LocalBucketState {
         if balance.lease.avail() < next_request {
             0
         } else {
-            self.demand.expected_in_ms(KEPT_AFTER_RECALL_MS).max(self.backlog)
+            self.demand.expected_in_ms(SURPLUS_CHECK_MS).max(self.backlog)
         }
     }
 }

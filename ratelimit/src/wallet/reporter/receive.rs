@@ -12,18 +12,18 @@ use super::Reporter;
 use super::clocks::Clocks;
 use super::items::{ItemContext, ItemTarget};
 use super::local_bucket_state::NextLease;
-use super::send::{self, HEARTBEATS, InFlightBatch};
-use super::verdict::RetryTiming;
+use super::send::{HEARTBEAT_MS, InFlightBatch};
 use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
-use crate::quota_state::FENCED_AFTER_MS;
 use crate::quota_state::command::{Batch, Item, Keep, SessionId};
 use crate::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, LeaseState, NotificationReason, Verdict,
 };
 use crate::quota_state::rows::{Row, RowKey};
+use crate::quota_state::{FENCED_AFTER_MS, VALIDITY_MS};
 use crate::time::{NodeTime, Timestamp};
 use crate::unit::Amount;
+use crate::wallet::demand::ROUND_TRIPS;
 use crate::wallet::shared::NO_RESPONSE_YET;
 use crate::window::Refill;
 
@@ -82,10 +82,10 @@ impl Reporter {
             self.retire_rolling_leases();
         }
 
-        let valid_until = flight.sent_at.plus(self.settings.validity_ms);
+        let valid_until = flight.sent_at.plus(VALIDITY_MS);
         // The validity never moves back. `EXPIRED` is the lowest value that differs from `NO_RESPONSE_YET`.
         self.shared.set_valid_until(valid_until.max(self.shared.valid_until()).max(EXPIRED));
-        self.heartbeat_at = flight.sent_at.plus(self.settings.validity_ms / HEARTBEATS);
+        self.heartbeat_at = flight.sent_at.plus(HEARTBEAT_MS);
 
         let clocks = Clocks { at: response.at, sent_at: flight.sent_at, now };
         let items = flight.batch.items.iter().zip(&flight.contexts).zip(&response.items);
@@ -101,8 +101,7 @@ impl Reporter {
     /// Updates the estimate of the round-trip time, from which the resend timeout is derived.
     fn update_round_trip(&mut self, flight: &InFlightBatch, now: NodeTime) {
         // The cap keeps the resend timeout within one heartbeat interval, even after the process was suspended.
-        let heartbeat_ms = self.settings.validity_ms / HEARTBEATS;
-        let max_ms = (heartbeat_ms / send::RESEND_ROUND_TRIPS).max(1);
+        let max_ms = HEARTBEAT_MS / ROUND_TRIPS;
         let sample_ms = now.since(flight.sent_at).clamp(1, max_ms);
         if flight.copies == 1 {
             // A moving average, in which the new sample has a weight of one quarter.
@@ -168,11 +167,7 @@ impl Reporter {
 
     /// Installs the lease that the leader has responded with, acts on its verdict, and schedules any follow-up item.
     fn on_lease_state(&mut self, item: &Item, context: ItemContext, state: &LeaseState, clocks: Clocks) {
-        let timing = RetryTiming {
-            round_trip_ms: self.round_trip_ms,
-            // One heartbeat interval, in case the notification that ends the denial is lost.
-            max_cache_ms: self.settings.validity_ms / HEARTBEATS,
-        };
+        let round_trip_ms = self.round_trip_ms;
         // The response may be out of date if a `Changed` notification for its lease arrived before it.
         let is_stale = self.changed.contains(&state.lease);
         let Some(entry) = self.entry(context.index) else { return };
@@ -182,7 +177,7 @@ impl Reporter {
         let is_stale_denial = is_stale
             && matches!(state.verdict, Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. });
         if !is_stale_denial {
-            entry.apply_verdict(item, context, state, clocks, timing);
+            entry.apply_verdict(item, context, state, clocks, round_trip_ms);
         }
 
         let is_sharing = entry.is_sharing();

@@ -5,19 +5,15 @@
 //! local bucket to 10 s for a rarely used one.
 
 use super::local_bucket_state::{LocalBucketState, NextLease};
-use super::recall::RECALL_COOLDOWN_MS;
+use super::recall::SURPLUS_CHECK_MS;
+use super::send::REPORT_MS;
 use super::tracked::Role;
+use crate::quota_state::{PREFETCH_DIVISOR, RECALL_RETRY_MS};
 use crate::time::{NodeTime, Timestamp};
 
-/// After a recall, the interval between checks for amounts that requests have released, which are returned too.
-const SURPLUS_CHECK_MS: u64 = 50;
-/// The next window's lease is requested in the last tenth of a window.
-const PREFETCH_DIVISOR: u64 = 10;
 /// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
 /// enough in a short one.
 const PREFETCH_RETRY_DIVISOR: u64 = 4;
-/// Min delay before a prefetch is retried.
-const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
 /// An idle lease that cannot be returned is checked again after half its idle time, but at most this late. The backoff
 /// matters because there may be a million such leases.
 const MAX_IDLE_RECHECK_MS: u64 = 60_000;
@@ -77,7 +73,7 @@ impl LocalBucketState {
     /// The prefetch state for trying again later, if the next window's lease is not available or not needed now.
     pub(super) fn postpone_prefetch(&self, now: NodeTime) -> NextLease {
         let left_ms = self.current().handle.balance.until().since(now);
-        NextLease::NotBefore(now.plus((left_ms / PREFETCH_RETRY_DIVISOR).max(MIN_PREFETCH_RETRY_MS)))
+        NextLease::NotBefore(now.plus((left_ms / PREFETCH_RETRY_DIVISOR).max(REPORT_MS)))
     }
 
     /// When the lease becomes idle. If it is idle already but could not be returned, when to check it again. `None`
@@ -85,7 +81,7 @@ impl LocalBucketState {
     fn idle_check_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
         self.current().id()?;
         let idle_at = self.used_at.plus(self.release_after_ms(round_trip_ms));
-        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_COOLDOWN_MS, MAX_IDLE_RECHECK_MS);
+        let recheck_ms = (now.since(self.used_at) / 2).clamp(RECALL_RETRY_MS, MAX_IDLE_RECHECK_MS);
         Some(idle_at.max(now.plus(recheck_ms)))
     }
 

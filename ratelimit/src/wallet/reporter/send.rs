@@ -12,22 +12,27 @@ use std::mem;
 use super::Reporter;
 use super::items::{Draft, ItemContext};
 use crate::quota_state::command::Batch;
-use crate::quota_state::limits;
+use crate::quota_state::{VALIDITY_MS, limits};
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
+use crate::wallet::demand::ROUND_TRIPS;
 use crate::wallet::shared::NO_RESPONSE_YET;
 
 /// A batch is full at this many items, although the last local bucket may add a few more. It is half of the quota
 /// state's limit.
 pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
-/// Heartbeats per validity period, so that two may be lost.
-pub(super) const HEARTBEATS: u64 = 3;
-
-/// Negligible ("minor") spend may stay unreported for `report_minor_ms`. It is checked this many times in that period.
-const MINOR_CHECKS: u64 = 6;
-
-/// A batch is resent after this many average round trips.
-pub(super) const RESEND_ROUND_TRIPS: u64 = 4;
+/// The interval of heartbeats, two of which may be lost.
+pub(super) const HEARTBEAT_MS: u64 = VALIDITY_MS / 3;
+/// The interval of anything that no request waits for: spend, a share's minor news, and a repeated prefetch.
+pub(super) const REPORT_MS: u64 = 1_000;
+/// The interval of spend from the last tenth of a bucket.
+const REPORT_SOON_MS: u64 = 100;
+/// The interval of usage rows if there are many, and of the check for negligible spend that is due.
+const SLOW_REPORT_MS: u64 = 5_000;
+/// Negligible spend stays unreported for at most this long.
+const MAX_UNREPORTED_MS: u64 = 30_000;
+/// A batch without a response is resent after this long, or after `ROUND_TRIPS`.
+const RESEND_MS: u64 = 500;
 
 /// A batch that is waiting for its response.
 #[derive(Debug)]
@@ -48,7 +53,7 @@ impl Reporter {
         if self.is_lost {
             return None;
         }
-        let resend_ms = self.settings.resend_ms.max(RESEND_ROUND_TRIPS * self.round_trip_ms);
+        let resend_ms = RESEND_MS.max(ROUND_TRIPS * self.round_trip_ms);
         if let Some(flight) = &mut self.in_flight {
             if now < flight.resend_at {
                 return None;
@@ -138,7 +143,7 @@ impl Reporter {
         let draining = self.shared.is_draining();
         // Spend from nearly exhausted buckets is reported at a shorter interval than other spend.
         if now >= self.report_soon_at || draining {
-            self.report_soon_at = now.plus(self.settings.report_soon_ms);
+            self.report_soon_at = now.plus(REPORT_SOON_MS);
             for index in self.shared.take_spent_soon() {
                 self.report_later(index);
             }
@@ -146,16 +151,13 @@ impl Reporter {
         if now < self.report_at && !draining {
             return;
         }
-        self.report_at = now.plus(self.settings.report_ms);
+        self.report_at = now.plus(REPORT_MS);
         // These local buckets have an idle lease, or part of a lease, to return.
         for index in mem::take(&mut self.released) {
             self.report_later(index);
         }
         self.triage_spent(now);
-        if draining
-            || now >= self.rows_at.plus(self.settings.report_rows_ms)
-            || self.shared.should_report_rows()
-        {
+        if draining || now >= self.rows_at.plus(SLOW_REPORT_MS) || self.shared.should_report_rows() {
             self.rows_at = now;
             self.shared.collect(&mut self.rows);
         }
@@ -172,10 +174,9 @@ impl Reporter {
     /// instead, so that many occasional users do not fill every report.
     fn triage_spent(&mut self, now: NodeTime) {
         let draining = self.shared.is_draining();
-        let recheck_ms = self.settings.report_minor_ms / MINOR_CHECKS;
         let mut spent = self.shared.take_spent();
         if draining || now >= self.minor_at {
-            self.minor_at = now.plus(recheck_ms);
+            self.minor_at = now.plus(SLOW_REPORT_MS);
             for index in mem::take(&mut self.minor) {
                 if let Some(entry) = self.entry(index) {
                     entry.in_minor = false;
@@ -183,8 +184,8 @@ impl Reporter {
                 }
             }
         }
-        // Stop deferring one check early, so that spend is still reported within `report_minor_ms`.
-        let minor_ms = self.settings.report_minor_ms - recheck_ms;
+        // Stop deferring one check early, so that spend is still reported within `MAX_UNREPORTED_MS`.
+        let minor_ms = MAX_UNREPORTED_MS - SLOW_REPORT_MS;
         for index in spent {
             let Some(entry) = self.entry(index) else { continue };
             entry.clear_dirty();

@@ -12,7 +12,7 @@ use crate::unit::Amount;
 /// If the cluster has no larger share to give, requests that would wait longer than this are refused.
 const MAX_QUEUE_MS: u64 = 3_000;
 /// The time that shares need to reach their sizes. Until then, a small share does not indicate overload.
-const WARM_UP_MS: u64 = 5_000;
+pub(super) const WARM_UP_MS: u64 = 5_000;
 
 impl LocalBucketState {
     /// Decides whether to refuse a new request for `amount`. For a refusal, returns how many milliseconds the request

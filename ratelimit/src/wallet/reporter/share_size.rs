@@ -2,6 +2,7 @@
 //! served, are waiting, or were refused for overload. A share of size `n` serves `n` units in the time that the bucket
 //! needs to fill.
 
+use crate::quota_state::MARGIN_DIVISOR;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::demand::{Demand, MEMORY_MS};
@@ -10,8 +11,6 @@ use crate::wallet::demand::{Demand, MEMORY_MS};
 pub(super) const SAMPLE_MS: u64 = 250;
 /// Demand is averaged over at least this time, so that the first few requests do not look like a high rate.
 const MIN_AVERAGING_MS: u64 = 1_000;
-/// A share is sized for this percentage of the measured demand.
-const MARGIN_PERCENT: u128 = 110;
 /// A share is sized to serve its waiting requests within this time, on top of new ones.
 const CATCH_UP_MS: u64 = 2_000;
 /// A size is rounded up only from this many hundredths on: 1.14 becomes 1, and 1.15 becomes 2. One request per fill
@@ -59,7 +58,7 @@ impl RecentDemand {
     pub(super) fn share_size(self, backlog: Amount, fill_ms: u64) -> Amount {
         let averaging_ms = u128::from(self.elapsed_ms.max(MIN_AVERAGING_MS));
         let hundredths_per_fill = u128::from(self.hundredths) * u128::from(fill_ms) / averaging_ms;
-        let for_rate = hundredths_per_fill * MARGIN_PERCENT / 100;
+        let for_rate = hundredths_per_fill + hundredths_per_fill / u128::from(MARGIN_DIVISOR - 1);
         let for_backlog = 100 * u128::from(backlog) * u128::from(fill_ms) / u128::from(CATCH_UP_MS);
 
         let rounding = 100 - ROUND_UP_FROM_HUNDREDTHS;

@@ -8,6 +8,7 @@
 
 use super::local_bucket_state::LocalBucketState;
 use super::policy::{Load, Policy};
+use super::share_overload::WARM_UP_MS;
 use super::share_size::{RecentDemand, SAMPLE_MS};
 use super::sharing::{BUSY_MS, GrantedShare, PAUSE_MS, ShareState, max_request_interval_ms};
 use super::tracked::{Role, TrackedLease};
@@ -19,8 +20,6 @@ use crate::window::{Refill, SECOND_MS};
 const MIN_STEADY_REQUESTS: u64 = 2;
 /// Sharing pauses if the leader has promised too small a share for one request for this long.
 const GIVE_UP_ON_SMALL_SHARE_MS: u64 = 1_000;
-/// Sharing pauses if the leader has promised enough, but has been recalling it from other nodes for this long.
-const GIVE_UP_ON_PROMISE_MS: u64 = 5_000;
 /// Shares of one-second windows are requested this long ahead, which leaves time to move them between regions.
 const LEAD_MS: u64 = 4_000;
 /// Min time between two refills of a share.
@@ -117,7 +116,7 @@ impl LocalBucketState {
         let largest_promised = self.shares().filter_map(|tracked| tracked.share.as_ref()?.size).max();
         match largest_promised {
             Some(size) if size < request_size => GIVE_UP_ON_SMALL_SHARE_MS,
-            Some(_) | None => GIVE_UP_ON_PROMISE_MS,
+            Some(_) | None => WARM_UP_MS,
         }
     }
 

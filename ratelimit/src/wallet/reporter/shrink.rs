@@ -15,7 +15,7 @@ const SHRINK_ROUND_TRIPS: u64 = 20;
 /// A lease shrinks to this multiple of its target, so that it is not restocked right afterwards.
 const KEPT_TARGETS: u64 = 2;
 /// A lease that shrinks keeps the cost of this many requests, for occasional callers.
-const KEPT_REQUESTS: u64 = 4;
+pub(super) const KEPT_REQUESTS: u64 = 4;
 /// A lease that shrinks also keeps enough for one whole reservation, if that is at most the limit divided by this
 /// (0.08%). An occasional caller can then be served even while the cluster has no quorum.
 const KEPT_RESERVATION_DIVISOR: u64 = 1_250;

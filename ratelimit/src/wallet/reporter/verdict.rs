@@ -9,24 +9,14 @@ use std::sync::Arc;
 use super::clocks::Clocks;
 use super::items::{ItemContext, ItemTarget};
 use super::local_bucket_state::{LocalBucketState, NextLease};
+use super::send::HEARTBEAT_MS;
 use crate::quota_state::command::{Item, LeaseId};
 use crate::quota_state::outcome::{LeaseState, Rejected, Verdict};
 use crate::time::NodeTime;
+use crate::wallet::MIN_RETRY_MS;
 use crate::wallet::denial::{DenialQuery, Denied};
 use crate::wallet::local_bucket::CONTENDED_TTL_MS;
 use crate::wallet::shared::SharedState;
-
-/// While the leader recalls leases from other nodes, the lease request is retried after two round trips or this time,
-/// whichever is longer.
-const MIN_RETRY_MS: u64 = 20;
-
-/// The durations that determine when a node asks the leader again.
-#[derive(Clone, Copy)]
-pub(super) struct RetryTiming {
-    pub(super) round_trip_ms: u64,
-    /// The longest time for which an exhausted or too small bucket is cached as denied.
-    pub(super) max_cache_ms: u64,
-}
 
 impl LocalBucketState {
     /// Acts on the verdict in `state`, which is the leader's response to `item`.
@@ -36,10 +26,11 @@ impl LocalBucketState {
         context: ItemContext,
         state: &LeaseState,
         clocks: Clocks,
-        timing: RetryTiming,
+        round_trip_ms: u64,
     ) {
-        let RetryTiming { round_trip_ms, max_cache_ms } = timing;
         let now = clocks.now;
+        // A denial expires with the next heartbeat, in case the notification that ends it is lost.
+        let heartbeat_at = now.plus(HEARTBEAT_MS);
         let patience_ms = context.request.and_then(|request| request.patience_ms);
         match state.verdict {
             Verdict::Granted if patience_ms.is_some() => self.expect_use(now),
@@ -79,10 +70,10 @@ impl LocalBucketState {
                     None => clocks.latest(until),
                 };
                 let reason = Denied::Exhausted { until: clocks.latest(until) };
-                self.deny(context, reason, ends_at.min(now.plus(max_cache_ms)), now);
+                self.deny(context, reason, ends_at.min(heartbeat_at), now);
             }
             Verdict::TooLarge { limit } => {
-                self.deny(context, Denied::TooLarge { limit }, now.plus(max_cache_ms), now);
+                self.deny(context, Denied::TooLarge { limit }, heartbeat_at, now);
             }
             Verdict::Unreachable => self.deny(context, Denied::Unreachable, now.plus(CONTENDED_TTL_MS), now),
             // The budget was deleted, so the denial has no expiry.

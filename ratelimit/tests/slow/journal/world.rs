@@ -10,7 +10,7 @@ use tollgate_ratelimit::journal::{
 use tollgate_ratelimit::quota_state::command::{Batch, Command, NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
-use tollgate_ratelimit::wallet::{Settings, Wallet, WalletReservation};
+use tollgate_ratelimit::wallet::{Wallet, WalletReservation};
 use tollgate_ratelimit::{QuotaState, Row, RowKey, Usage};
 
 pub(crate) const NODE: NodeId = NodeId(2);
@@ -67,7 +67,7 @@ impl World {
     pub(crate) fn new(keys: [RowKey; 2]) -> Self {
         let mut quota_state = QuotaState::new(1);
         let (session, _) = open_session(&mut quota_state, 1);
-        let wallet = Wallet::new(session, Settings::default());
+        let wallet = Wallet::new(session);
         let now = NodeTime(1);
         let holds = [0, 1].map(|_| Some(wallet.reserve(&[], now).unwrap()));
         let opened = Opened { session, incarnation: 1, node: NODE, boot: BootId::default() };
