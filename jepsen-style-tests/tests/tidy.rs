@@ -143,6 +143,50 @@ fn the_protocol_page_names_files_that_exist() {
 }
 
 #[test]
+fn quota_constants_say_what_bounds_them() {
+    let directories = ["ratelimit/src", "node/cluster/src/wallet", "node/cluster/src/regional"]
+        .map(|name| root().join(name));
+    let endings = ["_MS", "_DIVISOR", "_INTERVAL", "_TIMEOUT", "_DELAY", "_AFTER"];
+    let units = ["SECOND_MS", "MINUTE_MS", "HOUR_MS", "DAY_MS", "WEEK_MS", "UNITS_PER_MS", "PARTITION_MS"];
+    let mut silent = Vec::new();
+    for (path, text) in sources() {
+        if is_test(&path) || !directories.iter().any(|directory| path.starts_with(directory)) {
+            continue;
+        }
+        let mut doc = String::new();
+        for line in text.lines().take_while(|line| *line != "mod tests {") {
+            if line.trim_start().starts_with("///") {
+                doc.push_str(line);
+                continue;
+            }
+            let name =
+                line.split_once("const ").and_then(|(_, rest)| rest.split(':').next()).unwrap_or_default();
+            let is_tuned = endings.iter().any(|ending| name.ends_with(ending)) && !units.contains(&name);
+            if is_tuned && !(doc.contains("Larger:") && doc.contains("Smaller:")) {
+                silent.push(format!("{}: {name}", path.display()));
+            }
+            doc.clear();
+        }
+    }
+    check("a time or divisor says what goes wrong if it is `Larger:` or `Smaller:`", &silent);
+}
+
+#[test]
+fn format_gates_are_in_one_table() {
+    let is_gate = |line: &str| {
+        let has_literal =
+            |call| line.split(call).skip(1).any(|rest: &str| rest.starts_with(char::is_numeric));
+        line.contains("_FORMAT: u32 = ") || has_literal("has_format(")
+    };
+    let node = root().join("node");
+    let scattered = sources()
+        .into_iter()
+        .filter(|(path, text)| path.starts_with(&node) && !is_test(path) && text.lines().any(is_gate));
+    let scattered: Vec<String> = scattered.map(|(path, _)| path.display().to_string()).collect();
+    check("a data format's gates are in `node/cluster/src/formats.rs`", &scattered);
+}
+
+#[test]
 fn nothing_is_left_unfinished() {
     let marks =
         [concat!("todo", "!("), concat!("unimplemented", "!("), concat!("FIX", "ME"), concat!("XX", "X")];

@@ -8,7 +8,8 @@ use std::cmp::Reverse;
 
 use crate::time::Timestamp;
 
-/// Clocks agree if they differ by at most this much. That covers the error of reading a clock over the network.
+/// Clocks agree if they differ by at most this much.
+/// Larger: a wrong clock shifts windows unnoticed. Smaller: network delay looks like a wrong clock.
 pub const TOLERANCE_MS: u64 = 2_000;
 
 /// A node's clocks. All readings in one comparison must be for the same instant.

@@ -13,18 +13,23 @@ use crate::unit::Amount;
 use crate::wallet::MIN_RETRY_MS;
 use crate::wallet::{RefusalReason, Refused};
 
-/// The smallest draw. Each draw costs a Raft log entry, so it should pay for several requests.
+/// The smallest draw.
+/// Larger: one node's credit starves the others. Smaller: each request costs a log entry.
 const MIN_STEP_MS: f64 = 100.0;
-/// The largest draw while a burst is being discarded (see `discard_burst`). Discarding stops at the first denial, so up
-/// to this much may stay in the bucket.
+/// The largest draw while a burst is being discarded. Larger: more of the burst survives, because discarding stops at
+/// the first denial. Smaller: discarding takes more round trips.
 const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
 /// How many times the step may double.
+/// Larger: one node can take the whole burst. Smaller: a distant node cannot draw at the full rate.
 const MAX_DOUBLINGS: u8 = 6;
-/// A failed draw cuts the step to a quarter.
+/// How many times a failed draw halves the step.
+/// Larger: a busy node falls behind. Smaller: draws keep failing on a low bucket.
 const DOUBLINGS_LOST_ON_FAILURE: u8 = 2;
 /// The part of a draw's timeout that allows for a leader election.
+/// Larger: a lost draw stalls the queue longer. Smaller: an election fails draws.
 const ELECTION_MS: u64 = 1_000;
-/// The credit that an idle node keeps. It offsets the requests that use more than they were charged.
+/// The credit that an idle node keeps.
+/// Larger: idle nodes add up to a burst at the provider. Smaller: underestimated requests leave it in debt.
 const IDLE_CREDIT_MS: f64 = 2_000.0;
 
 /// An amount to take from the node's leases.

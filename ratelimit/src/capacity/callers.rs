@@ -12,16 +12,22 @@ use super::{DURATION_SMOOTHING, Flow, MAX_FLOWS, MINUTE_MS, Timing, real, whole}
 use crate::time::NodeTime;
 
 /// A response is expected to take at most the mean duration plus this many mean deviations.
+/// Larger: requests give up the queue early. Smaller: more are sent too late to finish.
 const DEVIATIONS: f64 = 2.5;
 /// The time that is left for a response besides that: for the network, and for a stream to begin.
+/// Larger: requests give up the queue early. Smaller: clients time out on paid responses.
 const MARGIN_MS: f64 = 250.0;
 /// However long responses take, a request may wait for this fraction of its timeout.
+/// Larger: requests are sent too late to finish. Smaller: those with long responses cannot wait at all.
 const MIN_WAIT_SHARE: f64 = 0.1;
-/// A flow's wait is shortened if this many of its last 16 callers who waited have left. A few always leave.
+/// A flow's wait is shortened if this many of its last 16 callers who waited have left.
+/// Larger: the queue keeps callers who will leave. Smaller: the few who always leave shorten everyone's wait.
 const MIN_DEPARTURES: u32 = 4;
-/// Departures never shorten the wait below this, because they may have another cause.
+/// Departures never shorten the wait below this.
+/// Larger: impatient callers get no early refusal. Smaller: departures for another cause end all queueing.
 const MIN_PATIENCE_MS: f64 = 1_000.0;
-/// A shortened wait grows by this factor per minute, because the callers may have changed.
+/// A shortened wait grows by this factor per minute.
+/// Larger: it soon exceeds the callers' patience again. Smaller: new, patient callers are refused.
 const GROWTH_PER_MINUTE: f64 = 1.2;
 
 /// What is known about the callers of each flow on this node.

@@ -7,8 +7,10 @@ use super::{Source, real};
 use crate::usage::Usage;
 
 /// The output tokens that are assumed until responses have been seen.
+/// Larger: the first requests are sent too slowly. Smaller: they meet 429s.
 const DEFAULT_OUTPUT: f64 = 256.0;
 /// The weight of the newest response in the averages.
+/// Larger: one outlier changes every charge. Smaller: charges follow a new workload late.
 const SMOOTHING: f64 = 0.05;
 
 /// Something that a provider limits per minute.

@@ -12,15 +12,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Flow, LimitId, Request, Ticket, real, whole};
 use crate::time::NodeTime;
 
-/// A line counts as overloaded for this long after a request has used `LATE_WAIT_SHARE` of its allowed wait in it.
-/// Early refusals do not extend that time, or they could go on after the overload has ended.
+/// A line counts as overloaded for this long after a request has waited late in it. Early refusals do not extend that.
+/// Larger: they go on after the overload. Smaller: the line keeps filling up again.
 const OVERLOAD_MS: u64 = 60_000;
+/// A request has waited late if it has used this fraction of its allowed wait.
+/// Larger: overload shows only in timeouts. Smaller: a burst counts as overload.
 const LATE_WAIT_SHARE: f64 = 0.75;
 /// Callers can choose their flows, so the number of empty lines that are kept is bounded.
 const MAX_DORMANT: usize = 1_024;
 /// A line's pace is an average over up to this time.
+/// Larger: early refusals rest on an old pace. Smaller: they rest on noise.
 const PACE_MS: u64 = 20_000;
 /// An overloaded line is cut to what it serves within this fraction of a request's allowed wait.
+/// Larger: queued requests time out. Smaller: those that could be served are refused.
 const SAFE_WAIT_SHARE: f64 = 0.6;
 
 /// A request that waits for capacity.

@@ -64,11 +64,12 @@ use crate::window::{Rolling, Window};
 
 const MINUTE_MS: u64 = 60_000;
 /// The weight of the newest response in the averages of its duration.
+/// Larger: one outlier changes the waits. Smaller: they follow a change late.
 const DURATION_SMOOTHING: f64 = 0.1;
 /// Callers can choose their owner, such as an end user, so the number of flows is bounded.
 const MAX_FLOWS: usize = 4_096;
-/// The burst of the request limit. It is small, because providers check request rates over intervals as short as a
-/// second.
+/// The burst of the request limit.
+/// Larger: providers, which check rates over as little as a second, answer 429. Smaller: nodes lose some of the rate.
 const REQUEST_BURST_MS: u64 = 2_000;
 /// The request and token budgets count in microseconds.
 const UNITS_PER_MS: Amount = 1_000;

@@ -20,6 +20,7 @@ use super::{Flow, LimitId, MINUTE_MS};
 use crate::time::NodeTime;
 
 /// The demand of a node that has not reported for this long is ignored.
+/// Larger: nodes hold back for a dead one. Smaller: a late report upsets the order.
 const REPORT_TTL_MS: u64 = 2_000;
 
 /// One node's view of a queue. Nodes of different releases exchange it as JSON, so no field in it may be renamed.

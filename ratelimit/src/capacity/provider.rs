@@ -12,18 +12,23 @@ use serde::{Deserialize, Serialize};
 
 use super::{Counting, MINUTE_MS, Meter, Settings, real};
 
-/// The max usable fraction. A provider's clock and estimates differ from ours, so a little of its rate is left unused.
+/// The max usable fraction of a provider's rate.
+/// Larger: its clock and estimates, which differ from ours, cause 429s. Smaller: paid capacity is unused.
 const MAX_USABLE: f64 = 0.98;
-/// The min usable fraction. Some requests must go on, because only responses show that the account has recovered.
+/// The min usable fraction.
+/// Larger: a full account gets more 429s. Smaller: no response shows that it has recovered.
 const MIN_USABLE: f64 = 0.05;
-/// When the provider's token bucket is less full than this, the usable fraction drops in proportion: a bucket that is
-/// 10 % full gives 0.1 / 0.25 = 40 %. The cluster's rate thus settles at what other users of the account leave.
+/// When the provider's token bucket is less full than this, the usable fraction drops in proportion: 10 % full gives
+/// 0.1 / 0.25 = 40 %. Larger: ordinary bursts slow the cluster. Smaller: other users of the account cause 429s.
 const LOW_WATER: f64 = 0.25;
 /// A status is taken as current for this long. After that, the provider's bucket is assumed to refill.
+/// Larger: an old low status holds requests back. Smaller: a low one is ignored too soon.
 const STATUS_FRESH_MS: u64 = 5_000;
 /// After 429s, the rate is this fraction of what the provider has accepted.
+/// Larger: 429s go on. Smaller: capacity is unused.
 const MARGIN: f64 = 0.96;
 /// A rate that was learned from 429s grows slowly at first, then quickly, and is forgotten after this long.
+/// Larger: a raised limit is found late. Smaller: the same limit is hit again and again.
 const CEILING_TTL_MS: u64 = 600_000;
 
 /// The state of one rate limit, from a response's headers.

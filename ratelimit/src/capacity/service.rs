@@ -14,16 +14,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{Flow, MAX_FLOWS, Settings, real};
 
-/// A flow's counter decays by the factor e in this time. It is long compared with the cost of one request.
+/// A flow's counter decays by the factor e in this time.
+/// Larger: an old burst keeps a flow last. Smaller: one request decides the order.
 const FLOW_DECAY_MS: f64 = 30_000.0;
-/// The same for a class's counter. It is shorter, because an idle class must not save up its minimum share.
+/// The same for a class's counter.
+/// Larger: an idle class saves up its minimum share. Smaller: that share is uneven.
 const CLASS_DECAY_MS: f64 = 10_000.0;
 /// Counters of other nodes arrive late, so a flow is ahead only if its counter is below this fraction of another.
+/// Larger: nodes yield to each other's outdated counters. Smaller: flows on different nodes are served unevenly.
 const CLEAR_LEAD: f64 = 0.97;
-/// When a flow starts to wait, its counter is raised ("lifted") to this fraction of the lowest waiting flow's. An idle
-/// flow therefore cannot save up a long turn. The fraction is below 1, so that a light flow still goes first.
+/// When a flow starts to wait, its counter is raised to this fraction of the lowest waiting flow's.
+/// Larger: a light flow no longer goes first. Smaller: an idle flow saves up service.
 const LIFT: f64 = 0.9;
 /// A smaller counter is dropped.
+/// Larger: light flows are forgotten. Smaller: idle ones fill the table.
 const MIN_TOKENS: f64 = 0.5;
 /// The max flows in a report. Those with the most service are reported.
 const MAX_REPORTED_FLOWS: usize = 256;

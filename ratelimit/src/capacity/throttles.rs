@@ -16,13 +16,19 @@ use super::MINUTE_MS;
 use crate::time::NodeTime;
 
 /// The share of refusals is an average over about this many requests.
+/// Larger: a reached limit is noticed late. Smaller: a few 429s look like one.
 const RECENT_REQUESTS: f64 = 30.0;
 /// A limit is reached if this share of the recent requests was refused. Retries raise the share far above the excess.
+/// Larger: requests keep meeting 429s. Smaller: stray 429s lower the rate.
 const REACHED_SHARE: f64 = 0.4;
 /// Fewer refusals than this say nothing about the size of a limit.
+/// Larger: a limit is learned late. Smaller: a wrong one is learned.
 const MIN_TELLING_REFUSALS: f64 = 4.0;
 /// The wait after a 429 that states none, and the length of a limit's first pause.
+/// Larger: a stray 429 stalls the queue. Smaller: the next request meets the same 429.
 const MIN_BACKOFF_MS: u64 = 250;
+/// The wait after repeated 429s that state none.
+/// Larger: capacity idles after the limit has reset. Smaller: a limit counts as reached too soon.
 const MAX_BACKOFF_MS: u64 = 4_000;
 /// Clients choose model names, so the number of limits that a queue tracks is bounded.
 const MAX_LIMITS: usize = 256;

@@ -12,11 +12,14 @@ use super::service::{Counters, Served, Service};
 use super::{Request, Settings};
 use crate::time::NodeTime;
 
-/// A share is kept for this long, because the flow's clients may be gone too.
+/// A lost node's part of the service is kept for this long.
+/// Larger: it idles although the flow's clients are gone too. Smaller: both sides of a partition spend it.
 const TTL_MS: u64 = 120_000;
 /// A flow counts as present on the reachable nodes once they have served this fraction of what the lost node had.
+/// Larger: a part stays reserved for clients that have moved. Smaller: a few requests free it.
 const PRESENT: f64 = 0.05;
 /// The largest fraction of the limit that is left to lost nodes.
+/// Larger: the reachable nodes starve. Smaller: both sides together exceed the limit.
 const MAX_RESERVED: f64 = 0.9;
 
 /// The nodes that have stopped reporting, by ID.

@@ -10,8 +10,11 @@ use crate::time::NodeTime;
 use crate::window::SECOND_MS;
 
 const SECONDS_PER_MINUTE: u64 = MINUTE_MS / SECOND_MS;
-/// Traffic is steady if responses have been served for this long, and the last one within `RECENT_MS`.
+/// Traffic is steady once responses have been served for this long.
+/// Larger: a limit is learned late. Smaller: a burst is taken for a minute's rate.
 const STEADY_FOR_MS: u64 = 50_000;
+/// Traffic is steady only if the last response was within this time.
+/// Larger: a pause is taken for the limit. Smaller: slow traffic is never steady.
 const RECENT_MS: u64 = 3_000;
 
 /// An amount of traffic. In a correction, the numbers can be negative.

@@ -21,10 +21,11 @@ use crate::budget::BudgetId;
 use crate::time::{DAY_MS, Timestamp};
 use crate::unit::Amount;
 
-/// The leases of a node that was written off can be restored for this long. After that, the node's usage still reaches
-/// the ledger when it restarts, but its forfeit stays.
+/// The leases of a node that was written off can be restored for this long. Larger: the state keeps the leases of
+/// replaced machines longer. Smaller: a node that returns late leaves its forfeit counted as spent.
 const RESTORABLE_MS: u64 = 7 * DAY_MS;
-/// A return of forfeits is remembered for longer than any lease that it affected can be restored.
+/// How long a return of forfeits is remembered.
+/// Larger: it only costs memory. Smaller: a restored lease gives the same amount back twice.
 const RETURN_MEMORY_MS: u64 = RESTORABLE_MS + DAY_MS;
 
 /// What is needed to undo forfeits.

@@ -17,14 +17,15 @@ use super::regions::Urgency;
 use super::session::is_superseded;
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// One grant is at most a holder's equal part of the free amount, divided by this number. With 2, grants shrink as the
-/// bucket empties, so the last tokens do not sit unused on one node, yet no lease is so small that every request costs
-/// a round trip.
+/// One grant is at most a holder's equal part of the free amount, divided by this number.
+/// Larger: small grants cost more round trips. Smaller: the last tokens sit unused on one node.
 const PORTIONS_PER_HOLDER: u64 = 2;
-/// Retry interval when an unresponsive node holds the missing amount, because the node may return.
+/// The retry time for clients when an unresponsive node holds the missing amount.
+/// Larger: they stay away after it has returned. Smaller: they retry in vain.
 pub(super) const SILENT_RETRY_MS: u64 = 5_000;
 
-/// A bucket is scarce when less than a tenth of it is unspent.
+/// A bucket is scarce when less than its limit divided by this is unspent.
+/// Larger: nodes decide on outdated balances near the limit. Smaller: they report often while much is left.
 const SCARCE_DIVISOR: i128 = 10;
 
 /// A session's request for a grant.

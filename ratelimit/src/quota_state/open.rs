@@ -23,9 +23,11 @@ use crate::fault::{self, PlantedFault};
 use crate::key::MAX_KEY_BYTES;
 use crate::time::{Span, Timestamp};
 
-/// Leases for the next window are available in the last tenth of a window.
+/// The next window is leased in the last part of a window: its length divided by this.
+/// Larger: the lease arrives after a short window has begun. Smaller: more leases go to callers who have left by then.
 pub(crate) const PREFETCH_DIVISOR: u64 = 10;
 /// `bucket_ahead` opens a window at most this long before it begins.
+/// Larger: a wrong clock opens many buckets. Smaller: the shares that nodes request ahead are rejected.
 const MAX_AHEAD_MS: u64 = 10_000;
 
 impl QuotaState {

@@ -20,6 +20,7 @@ use crate::time::{DAY_MS, Timestamp};
 use crate::window::Window;
 
 /// A calendar that ends within this time is extended.
+/// Larger: calendars are extended more often. Smaller: a calendar can run out while the cluster is down.
 const EXTEND_AHEAD_MS: u64 = 7 * DAY_MS;
 /// Above this many open buckets, retired budgets are deleted.
 const EVICTION_THRESHOLD: usize = MAX_BUCKETS / 4 * 3;

@@ -20,15 +20,17 @@ use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 use crate::window::Refill;
 
-/// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
-/// long a disconnected node keeps using a revoked key, an old limit or an old price.
+/// A node may spend its leases for this long after sending a batch. Larger: a disconnected node keeps a revoked key, an
+/// old limit or an old price for longer. Smaller: a short outage gives 503s.
 pub const VALIDITY_MS: u64 = 30_000;
 /// How far two clocks can drift apart during `VALIDITY_MS`, if each is off by 200 parts per million.
+/// Larger: fencing comes later. Smaller: a node may still spend when it is fenced.
 const MAX_DRIFT_MS: u64 = VALIDITY_MS * 400 / 1_000_000;
-/// A session that sends no batch for this long is *fenced*: requests stop waiting for it to return its leases. This is
-/// at least one second after the node itself has stopped spending them.
+/// A session that sends no batch for this long is fenced. Larger: requests wait longer for a dead node's leases.
+/// Smaller: rolling leases are forfeited while the node may still spend them.
 pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + MAX_DRIFT_MS + 1_000;
 /// A fenced node forfeits its leases on rolling buckets that refill completely within this time.
+/// Larger: a short outage costs quota that takes long to refill. Smaller: a dead node's lease keeps more buckets small.
 const MAX_FORFEITED_FILL_MS: u64 = 10 * 60_000;
 
 /// One run of a node's process.

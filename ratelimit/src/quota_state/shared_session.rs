@@ -16,6 +16,7 @@ use super::legacy::OldRule;
 use super::outcome::LeaseNotification;
 
 /// How long the nodes have to answer a recall before the session is checked again.
+/// Larger: the session is renewed later. Smaller: distant nodes are recalled again before they can answer.
 const RECHECK_MS: u64 = 1_000;
 
 impl QuotaState {

@@ -13,8 +13,8 @@ use super::outcome::{LeaseNotification, Outcome};
 use super::rows::Retention;
 use crate::time::DAY_MS;
 
-/// A fenced session's leases are forfeited this long after their window ends. The node may still return with exact
-/// usage, but the window must close eventually.
+/// A fenced session's leases are forfeited this long after their window ends.
+/// Larger: old windows stay open. Smaller: a node that returns can no longer report its exact spend.
 const FORFEIT_AFTER_MS: u64 = 7 * DAY_MS;
 
 impl QuotaState {

@@ -21,11 +21,14 @@ use crate::clock_check::TOLERANCE_MS;
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
 
-/// A leader proposes a tick at least once a minute, so a longer gap between two commands is downtime or a wrong clock.
+/// A longer gap between two commands is downtime or a wrong clock. Larger: buckets that a smaller jump closes cannot be
+/// reopened. Smaller: an idle leader's ticks, a minute apart, look like jumps.
 const MIN_JUMP_MS: u64 = 2 * 60_000;
 /// Time that is ahead advances by at most this much between two ticks, whatever the next leader's clock says.
+/// Larger: a change of leader adds to the lead. Smaller: late ticks lose refills.
 const MAX_STEP_MS: u64 = 3_000;
 /// Time that is ahead runs slower than the leader's clock by one part in this many.
+/// Larger: the lead lasts longer. Smaller: rate limits serve less meanwhile.
 const SLOWDOWN_DIVISOR: u64 = 20;
 
 /// The state for times at which a clock was wrong. It is empty otherwise.

@@ -19,10 +19,13 @@ use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;
 
 /// Time that a provider needs to stop generating after a cancellation.
+/// Larger: streams are cut earlier. Smaller: they overrun their reservations.
 const REACTION_MS: u64 = 100;
 /// Chunks that may be in transit.
+/// Larger: streams are cut earlier. Smaller: they overrun their reservations.
 const CHUNKS_IN_TRANSIT: u64 = 2;
 /// Lower bound of `tokens_in_flight`, for slow providers.
+/// Larger: slow streams are cut earlier. Smaller: they overrun their reservations.
 const MIN_TOKENS_IN_FLIGHT: u64 = 4;
 
 /// Tokens that a provider generates before a cancellation takes effect, at `tokens_per_second` in chunks of up to
@@ -33,10 +36,11 @@ pub fn tokens_in_flight(tokens_per_second: u64, chunk_tokens: u64) -> u64 {
     (while_reacting + in_transit).max(MIN_TOKENS_IN_FLIGHT)
 }
 
-/// The smallest initial lead. It leaves time for other requests to release their reservations, and for new leases to
-/// arrive.
+/// The smallest initial lead.
+/// Larger: fewer streams fit a small budget. Smaller: they are cut before a new lease arrives.
 const MIN_LEAD_MS: u64 = 1_000;
-/// The largest lead. With it, the cluster may stall for this long without truncating the response.
+/// The largest lead.
+/// Larger: fewer streams fit a budget. Smaller: a shorter stall of the cluster truncates them.
 const MAX_LEAD_MS: u64 = 3_000;
 
 /// The tokens that a first reservation should cover beyond the typical length, if the budget can spare them.
@@ -44,9 +48,8 @@ pub const fn lead_tokens(tokens_per_second: u64) -> u64 {
     tokens_per_second.saturating_mul(MAX_LEAD_MS) / 1_000
 }
 
-/// The node's lease should cover this much streaming time beyond a response's reservation, if no other node needs the
-/// amount. Unlike the lead, this amount is not reserved. Getting a lease takes three disk flushes in a row, and a busy
-/// disk can need seconds for each.
+/// The streaming time that a lease should cover beyond a response's reservation, without reserving it. Larger: a lost
+/// machine takes more with it. Smaller: a busy disk, which a new lease flushes three times, truncates streams.
 const LEASED_AHEAD_MS: u64 = 15_000;
 
 /// The tokens that the node's lease should cover beyond a response's reservation.
@@ -55,8 +58,10 @@ pub const fn leased_ahead_tokens(tokens_per_second: u64) -> u64 {
 }
 
 /// Delay before a refused extension is retried.
+/// Larger: the lead runs out meanwhile. Smaller: refused streams keep the wallet busy.
 const RETRY_MS: u64 = 50;
-/// An extension adds at least a quarter of the tokens received, so that a long response needs few extensions.
+/// An extension adds at least the tokens received divided by this.
+/// Larger: a long response needs many extensions. Smaller: it holds more than it uses.
 const GROWTH_DIVISOR: u64 = 4;
 
 /// Progress of a streaming response.

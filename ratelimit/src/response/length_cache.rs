@@ -5,9 +5,11 @@ use std::array;
 
 use crate::wallet::sync::{AtomicU64, Ordering};
 
-/// Cache slots, shared by all models. A colliding entry replaces the old one.
+/// Cache entries, shared by all models.
+/// Larger: it takes more memory. Smaller: consumers replace each other's entries.
 const SLOTS: usize = 4_096;
 /// Samples needed before an entry is used.
+/// Larger: more requests use the model's figures instead. Smaller: one response sizes the next.
 const MIN_SAMPLES: u64 = 2;
 /// The highest sample count, which is also the mask of its 8 bits.
 const MAX_SAMPLES: u64 = 255;

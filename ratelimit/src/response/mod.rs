@@ -19,10 +19,11 @@ pub use model_profile::ModelProfile;
 
 use crate::unit::Amount;
 
-/// A streaming request reserves its maximum if that is at most 1/16 of the remaining budget. Concurrent requests then
-/// still find budget, and none needs a closer estimate.
+/// A stream reserves its maximum if that is at most the remaining budget divided by this.
+/// Larger: more inputs have to be counted. Smaller: concurrent requests find no budget.
 const STREAMING_HEADROOM: Amount = 16;
-/// The same divisor for a non-streaming response, which cannot be truncated and must reserve its full possible length.
+/// The same for a response that cannot be truncated.
+/// Larger: more responses are capped. Smaller: concurrent requests find no budget.
 const NON_STREAMING_HEADROOM: Amount = 4;
 
 /// How a response is delivered, which determines whether it can be truncated.

@@ -17,20 +17,28 @@ const EXACT_BINS: u64 = 8;
 /// The number of bins. The last one ends at 2^25 tokens, and also counts all longer responses.
 const BINS: usize = 96;
 /// After this many samples, all counts are halved.
+/// Larger: lengths follow a new workload late. Smaller: high quantiles are noisy.
 const MAX_SAMPLES: u64 = 1_024;
 /// Samples needed before a quantile is reported.
+/// Larger: default lengths are used longer. Smaller: one response sizes the next.
 const MIN_SAMPLES: u64 = 3;
 /// Samples needed before the lengths can count as uniform.
+/// Larger: uniform workloads reserve too much for longer. Smaller: chance makes a cap too low.
 const MIN_UNIFORM_SAMPLES: u64 = 8;
 /// Tokens per second assumed before the first sample: the rate of fast models.
+/// Larger: first streams reserve more. Smaller: they outrun their leads.
 const DEFAULT_RATE: u64 = 100;
 /// A response that takes less time than this gives only a lower bound of the token rate.
+/// Larger: short responses leave the rate unknown. Smaller: one burst inflates it.
 const MIN_TIMED_MS: u64 = 250;
 /// Tokens per 1,024 bytes assumed before the first sample. English text has about 250.
+/// Larger: first streams are cut early. Smaller: they overrun their reservations.
 const DEFAULT_DENSITY: u64 = 320;
-/// Each new sample has a weight of one eighth in the average duration.
+/// The weight of a new sample in the average duration is 1 divided by this.
+/// Larger: `Retry-After` follows a change late. Smaller: one outlier sets it.
 const DURATION_WEIGHT_DIVISOR: u64 = 8;
-/// A tracked maximum falls by one part in this many, about 3%, with each lower sample.
+/// A tracked maximum falls by one part in this many with each lower sample.
+/// Larger: an outlier inflates reservations for long. Smaller: the next one overruns.
 const DECAY_DIVISOR: u64 = 32;
 
 /// Lock-free statistics of one model's responses.

@@ -7,26 +7,33 @@
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// Half-life of the moving averages. A lease follows a change in traffic within seconds, but a pause between two
-/// requests does not shrink it to nothing.
+/// Half-life of the moving averages.
+/// Larger: leases follow a change in traffic late. Smaller: a pause between two requests shrinks them to nothing.
 const HALF_LIFE_MS: u64 = 2_000;
-/// The time that the averages describe: four half-lives.
+/// The time that the averages describe.
+/// Larger: a small excess of demand counts as overload. Smaller: a large one does not.
 pub(super) const MEMORY_MS: u64 = 4 * HALF_LIFE_MS;
 /// A lease covers two standard deviations above the mean, so about 1 lease in 40 runs out early.
+/// Larger: more sits unused. Smaller: more requests wait.
 const DEVIATIONS: u128 = 2;
-/// Min time that a lease is sized for: about the longest leader election that should go unnoticed.
+/// Min time that a lease is sized for.
+/// Larger: busy nodes hold more. Smaller: a short election makes their requests wait.
 const MIN_HORIZON_MS: u64 = 250;
-/// Max time that a lease is sized for. Anything held longer is unavailable to other nodes.
+/// Max time that a lease is sized for.
+/// Larger: more is recalled, or lost with a machine. Smaller: an election delays requests.
 pub(super) const MAX_HORIZON_MS: u64 = 10_000;
-/// A grant arrives within this many round trips.
+/// A response arrives within this many round trips.
+/// Larger: leases grow, and a lost batch is resent late. Smaller: leases run out, and slow batches are sent twice.
 pub(super) const ROUND_TRIPS: u64 = 4;
 /// Cost model: one request to the leader for a lease costs as much as holding a typical request's amount for this long.
+/// Larger: more sits unused. Smaller: the log grows faster.
 const ITEM_COST_MS: u64 = 500;
 /// Fixed-point scale of rates, because many local buckets spend less than one unit per second.
 const RATE_SCALE: u128 = 1 << 16;
 /// Fixed-point scale of the weights in a moving average: this value stands for 1.
 const FULL_WEIGHT: u64 = 1 << 16;
-/// A shorter interval is merged into the next sample, because its rate would be noise.
+/// A shorter interval is merged into the next sample.
+/// Larger: a burst is noticed late. Smaller: noise inflates leases.
 const MIN_SAMPLE_MS: u64 = 20;
 
 /// A local bucket's moving averages.

@@ -18,9 +18,11 @@ use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::window::Refill;
 
-/// A node leases at most the limit divided by this for its streams. Three nodes then leave half of it free.
+/// A node leases at most the limit divided by this for its streams.
+/// Larger: a stalled cluster truncates streams sooner. Smaller: three nodes take more than half of the limit.
 const LIMIT_DIVISOR: u64 = 6;
-/// The lease is restocked when more than a quarter of the amount for streams is missing.
+/// The lease is restocked when the amount for streams divided by this is missing.
+/// Larger: more streams wait for a grant to start. Smaller: they have less in a stall.
 const MISSING_DIVISOR: u64 = 4;
 
 /// The amounts that one stream is expected to reserve soon. They count towards the lease size until this is dropped.

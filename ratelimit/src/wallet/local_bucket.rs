@@ -107,8 +107,8 @@ pub(super) struct LeaseHandle {
     pub(super) shared: Arc<SharedState>,
 }
 
-/// How long a denial is cached when other nodes hold the rest of the bucket. Their requests may end and release some of
-/// it at any moment, so the time is short.
+/// How long a denial is cached when other nodes hold the rest of the bucket.
+/// Larger: requests are refused after those nodes have released some. Smaller: refused requests keep the leader busy.
 pub(super) const CONTENDED_TTL_MS: u64 = 250;
 
 /// Whether a request may use the whole balance. Part of each grant is set aside for the first request in the wait

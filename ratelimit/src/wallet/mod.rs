@@ -108,8 +108,8 @@ use reporter::{LARGE_BACKLOG_ROWS, Reporter};
 use shared::SharedState;
 use sync::lock;
 
-/// While the leader recalls leases from other nodes, the lease request is retried after two round trips or this time,
-/// whichever is longer.
+/// Min time before a lease is requested again.
+/// Larger: a request waits after the amount has come back. Smaller: retries flood a nearby leader.
 pub(crate) const MIN_RETRY_MS: u64 = 20;
 /// Max local buckets per wallet. That many take about 500 MB of memory. Unreferenced local buckets without a lease are
 /// evicted.

@@ -11,11 +11,14 @@ use crate::unit::{Amount, Unit};
 
 /// The length of a window with [`Refill::EverySecond`].
 pub(crate) const SECOND_MS: u64 = 1_000;
-/// A bucket is fast if it refills completely within this time.
+/// A bucket is fast if it refills completely within this time. Larger: shares of slower buckets take too long to move
+/// between nodes. Smaller: more of a rate is lost to round trips.
 const MAX_FAST_FILL_MS: u64 = 10_000;
-/// A bucket is slow if it needs longer than this to refill completely.
+/// A bucket is slow if it needs longer than this to refill completely. Larger: a lost machine's reservations stay
+/// missing for longer. Smaller: more buckets get small leases, and make requests wait.
 const MAX_MEDIUM_FILL_MS: u64 = 60_000;
-/// A bucket that holds fewer requests than this is never divided among nodes, however few nodes there are.
+/// A bucket that holds fewer requests than this is never divided among nodes, however few nodes there are. Larger: more
+/// limits cost a round trip per request. Smaller: one unused request on a node is a large part of the limit.
 const MIN_DIVISIBLE: Amount = 10;
 
 /// The way in which a budget's buckets refill.

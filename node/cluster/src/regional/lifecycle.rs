@@ -20,7 +20,11 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::state::{Proposal, State};
 
+/// Time between two plans of the groups.
+/// Larger: groups form and close later. Smaller: the leader wakes more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout of a planned command.
+/// Larger: a lost quorum stalls the plan. Smaller: a slow commit is proposed again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs for as long as the node does, and acts only while it is the global leader.

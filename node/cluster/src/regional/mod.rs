@@ -54,14 +54,20 @@ use crate::transport::{Handlers, Peers};
 use crate::wallet::{NodeWallet, Renewal, ServedRevision, pending_session, salvage};
 
 const DIRECTORY: &str = "groups";
+/// Time between two checks of the group's state.
+/// Larger: a node joins and leaves it later. Smaller: idle nodes wake more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before retrying a failed start.
+/// Larger: the group lacks this node longer. Smaller: a broken disk floods the log.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping leader waits for the global quota state to confirm its usage rows.
+/// Larger: a partitioned node stops slowly. Smaller: the rows reach the ledger only with the next leader.
 const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for each call with which a stopping voter closes its group.
+/// Larger: a partitioned node stops slowly. Smaller: a distant region stays open, and strands its quota.
 const CLOSE_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a stopping voter waits for its group to end after closing it.
+/// Larger: a partitioned node stops slowly. Smaller: the group loses its quorum before it has returned its quota.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The parts of the node that regional groups use.

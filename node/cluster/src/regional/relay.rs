@@ -23,13 +23,23 @@ use crate::raft::forward::Forward;
 use crate::state::cluster::{Bootstrap, Secrets};
 use crate::state::{Proposal, State};
 
+/// Time between two checks for reports and notices.
+/// Larger: each loan takes longer. Smaller: the group's leader wakes more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time between two checks whether this node leads the group.
+/// Larger: a new leader reports later. Smaller: followers wake more often.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two checks for removed and dead nodes.
+/// Larger: their leases and slots idle longer. Smaller: all sessions are scanned more often.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// A node counts as dead if gossip, which needs up to two seconds to notice, has not shown it for this long.
+/// Larger: its slots idle longer. Smaller: a pause exceeds a concurrency limit.
 const DEAD_AFTER: Duration = Duration::from_secs(2);
-/// A closing group always has a report due. This limits their rate.
+/// Min time between the reports of a closing group.
+/// Larger: it closes later. Smaller: it floods the global log.
 const CLOSING_REPORT_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout of a relayed command.
+/// Larger: a lost one stalls the group. Smaller: a slow commit is proposed again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs for as long as this node takes part in the group.

@@ -15,10 +15,14 @@ use crate::members::plan::{PlanInput, plan};
 use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
 use crate::state::State;
 
+/// Time between two checks of the voters.
+/// Larger: they are replaced later. Smaller: the leader wakes more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A group's state is small and its nodes are close together, so voters are replaced much sooner than in the global
-/// group.
+/// A node may vote once it has been ready for this long.
+/// Larger: the group lacks a voter longer. Smaller: a flapping node becomes one.
 const READY_AFTER: Duration = Duration::from_secs(1);
+/// A voter is replaced once it has been gone for this long.
+/// Larger: a second failure more often ends the group. Smaller: a restart replaces it.
 const LOST_AFTER: Duration = Duration::from_secs(15);
 
 /// Runs for as long as this node takes part in the group.

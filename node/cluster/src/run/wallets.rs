@@ -30,19 +30,25 @@ use crate::sync::lock;
 use crate::wallet::{ConfigAge, NodeWallet, NodeWalletStats};
 use crate::{clock, critical};
 
+/// Time between two checks of the wallets.
+/// Larger: failovers come later. Smaller: idle nodes wake more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Once a regional group has been unresponsive for this long, the global wallet starts its heartbeats to prepare for a
-/// failover.
+/// failover. Larger: the failover waits for a first response. Smaller: every hiccup writes to the global log.
 const PREPARE_FAILOVER_AFTER: Duration = Duration::from_millis(500);
-/// A wallet whose leader has been silent for this long is replaced by the other one. An election takes less time.
+/// A wallet whose leader has been silent for this long is replaced by the other one.
+/// Larger: requests wait longer for a lost group. Smaller: an election sends them to another region.
 const FAILOVER_AFTER: Duration = Duration::from_secs(2);
 /// A wallet that is no longer needed is drained after it has been unused for this long.
+/// Larger: its leases idle longer. Smaller: it closes under requests that have just chosen it.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
 /// A regional group writes to the global log every second, so a pause of this length means that the global leader is
 /// unreachable.
+/// Larger: a partitioned node keeps asking the global leader. Smaller: a late report looks like a partition.
 const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A starting node waits this long for the global leader before it serves from its regional group alone.
+/// Larger: a partitioned node starts slowly. Smaller: it starts with an outdated configuration.
 const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
 
 /// A node's global and regional wallets.

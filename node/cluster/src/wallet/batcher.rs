@@ -33,28 +33,35 @@ use crate::transport::refusal::Leader;
 use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
 use crate::transport::{Handlers, Refusal};
 
-/// Maximum number of batches waiting for an entry. Each node has at most one batch in flight, so this limit only needs
-/// to exceed the number of nodes.
+/// Max batches waiting for an entry.
+/// Larger: it has no effect, because each node has one in flight. Smaller: a large cluster waits for room.
 const MAX_QUEUED: usize = 4_096;
-/// Maximum number of batches in one entry, because a batch can be large.
+/// Max batches in one entry.
+/// Larger: entries can exceed the size of a message. Smaller: more commits are needed.
 const MAX_BATCHES_PER_ENTRY: usize = 256;
 /// Maximum number of responses and notifications queued for one wallet.
+/// Larger: a stalled node takes more memory. Smaller: a burst of recalls overflows it.
 const MAX_QUEUED_REPLIES: usize = 256;
 /// If an entry does not commit within this time, the quorum is probably lost.
+/// Larger: wallets learn of that later. Smaller: a slow disk ends their streams.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that the next entry waits for the previous one to commit. With a distant quorum, several entries are
-/// therefore in flight. `may_serve` also uses this as its poll interval.
+/// Max time that the next entry waits for the previous one to commit.
+/// Larger: a distant quorum delays each batch twice. Smaller: entries hold fewer batches.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
 /// Maximum number of entries that are proposed and not yet committed.
+/// Larger: a lost quorum piles up more. Smaller: a distant one stalls batches.
 const MAX_IN_FLIGHT: usize = 32;
 /// Interval of the `Tick` command, which advances the quota state's time, while wallets are active.
+/// Larger: windows close and sessions are fenced later. Smaller: the log grows faster.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
+/// Larger: an idle cluster seems to jump in time. Smaller: it writes more.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
-/// Maximum number of messages queued from one wallet. A wallet has one batch in flight, so any further message is a
-/// resend of that batch.
+/// Max messages queued between a wallet and the leader. One batch is in flight, so the others are resends.
+/// Larger: a slow leader gets more copies. Smaller: a hiccup drops one.
 pub(super) const MAX_QUEUED_REQUESTS: usize = 4;
 /// Maximum wait for this node to apply a new session or budget.
+/// Larger: a lagging leader stalls the wallet. Smaller: a new session or budget is rejected as unknown.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Proposes the wallets' batches to Raft and returns the responses. Clones share the state.

@@ -45,13 +45,17 @@ use super::{Shared, WalletCounters, clock};
 use crate::sync::lock;
 use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
 
-/// The poll interval, which bounds how late a deadline is noticed.
+/// The poll interval.
+/// Larger: deadlines and refills are noticed late. Smaller: the driver uses more CPU.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The poll interval while the wallet is idle. A request that needs the driver wakes it.
+/// Larger: timers run late. Smaller: idle nodes wake more often.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Minimum time between two attempts to open a new session.
+/// Larger: a node without a session refuses longer. Smaller: it floods the log with sessions.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay between two attempts to connect to the leader.
+/// Larger: an election delays requests longer. Smaller: all nodes flood the new leader.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
 /// The state of the task that drives one wallet.

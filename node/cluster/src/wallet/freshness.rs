@@ -16,8 +16,8 @@ use tollgate_ratelimit::time::NodeTime;
 
 use crate::sync::lock;
 
-/// How long a node normally needs, at most, to receive and compile a revision. Requests wait for that long, and are
-/// refused at once afterwards.
+/// Requests wait for this long for the node to receive and compile a revision.
+/// Larger: a stuck node refuses late. Smaller: a large configuration gives 503s.
 const CATCH_UP_MS: u64 = 3_000;
 /// The max number of renewals that wait for their revisions. Dropping one only makes the deadline grow in larger steps.
 const MAX_PENDING: usize = 64;

@@ -29,8 +29,10 @@ use crate::transport::wallet::{self, WalletMessage};
 use crate::transport::{Lane, Peers, Target};
 
 /// Timeout for opening the stream to the leader.
+/// Larger: a dead leader is left later. Smaller: a distant one is never reached.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a regional wallet waits for the cluster's leader to confirm that this process may run.
+/// Larger: a partitioned node starts slowly. Smaller: a duplicate of a running node gets a session.
 const REGIONAL_CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The handles that a wallet needs to reach the leader and open sessions.

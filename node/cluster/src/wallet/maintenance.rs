@@ -11,8 +11,10 @@ use tollgate_runtime::ticks::next_tick;
 use super::journal::{Flush, Journal};
 
 /// Time between two flushes of the journal.
+/// Larger: a power failure loses more usage. Smaller: the disk is busier.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between two checks whether the journal needs a checkpoint.
+/// Larger: the file overshoots its size. Smaller: idle nodes wake more often.
 const CHECKPOINT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped. The journal logs and reports its own errors.

@@ -68,10 +68,13 @@ const JOURNAL: &str = "journal";
 /// Inline capacity for per-budget lists. A request with more budgets causes a heap allocation.
 const INLINE_BUDGETS: usize = 8;
 /// Time between two checks whether draining has finished.
+/// Larger: a node stops later. Smaller: it polls in vain.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The highest batch latency that timeouts adapt to. A node that is slower is reported as not ready.
+/// Larger: requests wait long at a sick node. Smaller: distant nodes are dropped.
 const MAX_LATENCY: Duration = Duration::from_secs(2);
 /// If the disk has taken no write for this long, new requests are refused, so that clients can try another node.
+/// Larger: requests pile up on a dead disk. Smaller: a hiccup gives 503s.
 const MAX_STALL: Duration = Duration::from_secs(10);
 /// The refusal while the journal cannot be written. A refusal must name the part that caused it. This one concerns no
 /// particular part, so it names part 0.

@@ -19,8 +19,10 @@ use crate::raft::forward::{Forward, Written};
 use crate::state::{Applied, Proposal};
 
 /// Timeout of one write attempt.
+/// Larger: a lost write stalls the start. Smaller: a slow commit is proposed again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between two attempts.
+/// Larger: the old leases idle longer. Smaller: a node without a leader floods its log.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 type Rows = Vec<(RowKey, Row)>;

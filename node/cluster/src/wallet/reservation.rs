@@ -27,6 +27,7 @@ use super::journal::{JournalFailed, PendingWrite};
 use super::{DRAINING, JOURNAL_FAILED, QuotaRequest, ReserveResult, Shared, clock};
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
+/// Larger: the provider generates more beyond the reservation. Smaller: a recall is too slow to save the response.
 const EXTEND_TIMEOUT_MS: u64 = 250;
 
 /// The quota reserved for one request. It ends exactly once: settled, released, or forfeited if the process dies.

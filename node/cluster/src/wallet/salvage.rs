@@ -26,9 +26,14 @@ use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Lane, Method, Peers, Refusal, Target};
 
-/// How long the node tries. This outlasts an election, and does not leave the operator without a message for long.
+/// How long the node tries.
+/// Larger: the operator waits long for a message. Smaller: an election makes it give up.
 const SALVAGE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout of one attempt.
+/// Larger: a dead peer uses up the time. Smaller: a distant leader is never reached.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Delay between two attempts.
+/// Larger: the node ends later. Smaller: it floods its peers.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Why a journal was not reported. A later attempt may succeed.

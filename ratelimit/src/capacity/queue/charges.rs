@@ -10,7 +10,8 @@ use super::super::volume::Sent;
 use super::super::{MINUTE_MS, Request, real};
 use super::{Admission, Queue};
 
-/// A request is large if it is charged more than this.
+/// A request is large if it is charged more than this. Larger: the debt of a costly request holds back cheaper ones.
+/// Smaller: ordinary debts get special treatment, and overshoot the rate.
 const LARGE_MS: f64 = 500.0;
 
 impl Queue {

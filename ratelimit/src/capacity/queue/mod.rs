@@ -42,11 +42,13 @@ use overdraft::Outranking;
 use slots::SlotState;
 
 /// The interval at which service counters decay.
+/// Larger: nodes compare counters of different ages. Smaller: all flows are visited more often.
 const DECAY_INTERVAL_MS: u64 = 100;
-/// A queue is in use for this long after a request. Only then does a missing report mean that a node is unreachable,
-/// because nodes do not report on idle queues.
+/// A queue is in use for this long after a request. Nodes do not report on idle queues.
+/// Larger: idle nodes count as unreachable. Smaller: unreachable ones count as idle.
 const IN_USE_MS: u64 = 10_000;
 /// If a concurrency slot is unused and only has to be leased, a request waits this long despite its deadline.
+/// Larger: it overstays its deadline further. Smaller: it is refused while a slot is free.
 const SLOT_GRACE_MS: u64 = 1_000;
 
 /// The facts about the available capacity that the caller passes to each [`Queue::poll`].

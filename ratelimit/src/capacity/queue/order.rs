@@ -21,16 +21,22 @@ use super::{Queue, Supply};
 use crate::time::NodeTime;
 
 /// A request that has waited longer is part of a backlog, and earns no extra overdraft by passing others.
+/// Larger: a backlog runs on overdraft. Smaller: urgent requests lose theirs.
 const BACKLOG_MS: u64 = 500;
 /// How long a request that could not be admitted holds back other nodes.
+/// Larger: capacity idles for a request that has left. Smaller: other nodes take what it waits for.
 const HOLD_BACK_MS: u64 = 150;
 /// How long a request that could not be admitted still counts as waiting, so that others can outrank it.
+/// Larger: overdrafts are earned against requests that have left. Smaller: urgent requests earn none.
 pub(super) const OUTRANK_MS: u64 = 2_000;
 /// A request yields to one in an overloaded line on another node if it costs more than this many times as much.
+/// Larger: large requests crowd out many small ones. Smaller: they starve.
 const YIELD_COST_RATIO: f64 = 2.0;
-/// The part of a minute's tokens that running requests may have reserved at the provider. The rest is for the burst.
+/// The part of a minute's tokens that running requests may have reserved at the provider.
+/// Larger: together with the burst, they cause 429s. Smaller: long responses leave the rate unused.
 const MAX_RESERVED: f64 = 0.4;
-/// The same for a request with an extra overdraft, which may exceed that cap by half.
+/// The same for a request with an extra overdraft.
+/// Larger: urgent requests cause 429s. Smaller: they wait behind running ones.
 const MAX_RESERVED_WITH_OVERDRAFT: f64 = 1.5 * MAX_RESERVED;
 
 /// What a request waits for.

@@ -20,13 +20,16 @@ use super::order::{Candidate, OUTRANK_MS};
 use crate::time::NodeTime;
 
 /// The ordinary overdraft is this, plus twice the time that a lease takes to arrive.
+/// Larger: nodes together overshoot the rate. Smaller: requests wait for each draw.
 const OVERDRAFT_MS: f64 = 200.0;
 /// The full overdraft on a token meter is this or half the burst, whichever is more.
+/// Larger: urgent bursts cause 429s. Smaller: they wait behind the backlog.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
-/// The full overdraft is withdrawn gradually, by this many milliseconds per millisecond: 5 s are gone after 20 s.
-/// Withdrawing it at once would block the priority that used it until the whole debt was repaid.
+/// The full overdraft is withdrawn by this many milliseconds per millisecond.
+/// Larger: the priority that used it is blocked until its debt is repaid. Smaller: the debt lingers.
 const WITHDRAWAL_RATE: f64 = 0.25;
 /// If a node's debt exceeds the ordinary overdraft by this much, other nodes hold back so that it can repay.
+/// Larger: its requests wait longer. Smaller: small debts stall the others.
 const OVERDRAWN_MS: f64 = 500.0;
 
 /// What determines one request's overdraft on each meter.

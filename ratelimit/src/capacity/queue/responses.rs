@@ -14,8 +14,8 @@ use crate::capacity::DURATION_SMOOTHING;
 use crate::time::NodeTime;
 use crate::usage::Usage;
 
-/// During a pause, whatever the budgets refill is discarded. That stops early enough to save up for this many requests,
-/// so that they can be sent as soon as the pause ends.
+/// The requests for which the budgets may save up during a pause. The rest of the refill is discarded.
+/// Larger: the pause ends in a burst. Smaller: nothing can be sent when it ends.
 const RESUMING_REQUESTS: f64 = 2.0;
 
 impl Queue {

@@ -14,8 +14,10 @@ use super::{Obstacle, Queue, Supply};
 use crate::time::NodeTime;
 
 /// Slots that are denied for this long, although no node uses them, are stranded: the node that holds them is gone.
+/// Larger: a dead node's slots idle longer. Smaller: a slow recall exceeds the concurrency limit.
 const STRANDED_AFTER_MS: u64 = 3_000;
 /// The budget recovers stranded slots within this time.
+/// Larger: the concurrency limit is inexact for longer. Smaller: requests stall again before the slots are back.
 const STRANDED_RECOVERY_MS: u64 = 90_000;
 
 /// Tracks the cases in which leased slots alone do not enforce the limit.

@@ -10,7 +10,8 @@ use crate::quota_state::command::SessionId;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
-/// Interval between recalls of a lease whose holder kept its balance or did not respond.
+/// Interval between recalls of one lease. For this long, its holder does not restock, and returns any surplus.
+/// Larger: a lost recall outlasts the request that waits for it. Smaller: busy holders are recalled all the time.
 pub(crate) const RECALL_RETRY_MS: u64 = 500;
 
 /// The quota state's record of a lease.

@@ -19,6 +19,7 @@ use crate::window::{Refill, SECOND_MS, is_divisible};
 
 /// A per-second limit keeps bypassing the groups for this many windows after its last request. The groups' advances are
 /// recalled for the same number of future windows.
+/// Larger: light traffic keeps waiting for the global leader. Smaller: a pause sends a busy limit back to the groups.
 const BYPASSED_WINDOWS: u64 = 3;
 
 impl QuotaState {

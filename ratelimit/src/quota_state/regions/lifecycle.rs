@@ -12,9 +12,10 @@ use crate::time::Timestamp;
 pub const VOTERS: usize = 3;
 /// A single-region cluster gets a group at this many nodes, so that not every node has to apply every lease. The group
 /// closes when the cluster has fewer than half this many nodes.
+/// Larger: each node applies more leases. Smaller: small clusters run a second log for nothing.
 const SINGLE_REGION_MIN_NODES: usize = 32;
-/// A group is replaced if its time is this far ahead of its leader's clock. Time never runs backwards, so nothing would
-/// refill until the clock has caught up.
+/// A group is replaced if its time is this far ahead of its leader's clock.
+/// Larger: the group's buckets go without a refill for that long. Smaller: small clock errors replace groups.
 const MAX_AHEAD_MS: u64 = 10_000;
 
 /// What the global leader knows about a registered node.

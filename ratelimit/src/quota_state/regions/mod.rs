@@ -26,9 +26,11 @@ use super::QuotaState;
 use super::command::NodeId;
 use super::outcome::{LeaseNotification, Outcome};
 
-/// After this long without contact, a group refills rolling buckets itself. Longer than a leader election.
+/// After this long without contact, a group refills rolling buckets itself.
+/// Larger: a partitioned region runs dry before it refills. Smaller: an election makes the global side cede its rate.
 const DISCONNECTED_AFTER_MS: u64 = 8_000;
 /// A group stops this long before its grant permit ends, because its clock may be behind.
+/// Larger: a partitioned region stops earlier. Smaller: a slow clock spends an advance that is no longer withheld.
 const SKEW_MS: u64 = 60_000;
 
 impl QuotaState {

@@ -11,9 +11,11 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::outcome::Rejected;
 use crate::time::DAY_MS;
 
-/// The default length of a group's grant permit. It bounds how long a disconnected region accepts a revoked API key.
+/// The default length of a group's grant permit.
+/// Larger: a disconnected region accepts a revoked key for longer. Smaller: it stops serving sooner.
 pub const GRANT_PERMIT_MS: u64 = 75 * 60_000;
-/// The interval between renewals of a grant permit of the default length. Each renewal scans all buckets.
+/// The interval between renewals of a grant permit of the default length. Larger: a partition that begins just before
+/// one is served for less time. Smaller: all buckets are scanned more often.
 const RENEWAL_MS: u64 = 10 * 60_000;
 
 /// The settings of regional quota.

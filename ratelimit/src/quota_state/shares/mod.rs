@@ -29,7 +29,8 @@ use super::outcome::{LeaseNotification, NotificationReason, Verdict};
 use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// Shares make room for a denied request for this long, which covers the retry of a distant node.
+/// Shares make room for a denied request for this long.
+/// Larger: the room stays unused after its client has left. Smaller: it is gone before a distant node retries.
 const NEED_TTL_MS: u64 = 3_000;
 
 /// The state of all shares.

@@ -7,9 +7,11 @@
 use super::ShareDemand;
 use crate::unit::Amount;
 
-/// A demand is 110 % of the traffic, so one part in this many is margin.
+/// One part in this many of a share's demand is margin, so a node asks for 110 % of its traffic.
+/// Larger: uneven traffic queues. Smaller: quiet nodes hold what busy ones need.
 pub(crate) const MARGIN_DIVISOR: u64 = 11;
 /// Holders count as equally overloaded if each of their nodes needs this many requests more than an equal part.
+/// Larger: spare requests keep moving between overloaded nodes. Smaller: they stay with a node that hardly needs them.
 const OVERLOAD_REQUESTS: Amount = 3;
 
 /// One holder's claim to a bucket.

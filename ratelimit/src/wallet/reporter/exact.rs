@@ -13,12 +13,14 @@ use super::tracked::TrackedLease;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
-/// The patience is this time plus one and a half round trips. Network jitter can make evenly spaced requests reach the
-/// leader slightly early, and they should not be refused for that.
+/// A request waits this long for a refill, plus one and a half round trips.
+/// Larger: refusals come later. Smaller: network jitter refuses evenly spaced requests.
 const MIN_PATIENCE_MS: u64 = 25;
-/// The patience is shorter than a window of one second, or no request would be refused before its deadline.
+/// Max time that a request waits for a refill.
+/// Larger: at one second, no request is refused before its deadline. Smaller: distant nodes lose refills.
 const MAX_PATIENCE_MS: u64 = 900;
 /// A grant is kept for this time, plus two round trips, while its request waits for the lease of another budget.
+/// Larger: other nodes are refused meanwhile. Smaller: the request loses one grant while it waits for the other.
 const MIN_KEEP_MS: u64 = 250;
 
 /// How long a request waits for a bucket to refill, instead of being refused.

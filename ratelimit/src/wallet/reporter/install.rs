@@ -22,6 +22,7 @@ use crate::wallet::local_bucket::CONTENDED_TTL_MS;
 use crate::wallet::shared::SharedState;
 
 /// A lease whose window may have ended in transit is usable for at most this long after that end.
+/// Larger: a delayed response is spent well into the next window. Smaller: distant nodes cannot use one-second windows.
 const MAX_EXTENSION_MS: u64 = 1_000;
 
 impl LocalBucketState {

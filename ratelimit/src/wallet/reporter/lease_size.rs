@@ -10,11 +10,13 @@ use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::demand::{MAX_HORIZON_MS, Sizing};
 
 /// Without a measured rate, a node asks for at most this many requests in advance.
+/// Larger: one-off callers strand more. Smaller: a burst waits for a second lease.
 const REQUESTS_IN_ADVANCE: u64 = 100;
-/// What a node takes as a precaution is at most the limit divided by this, so that other nodes rarely have to recall
-/// it.
+/// What a node takes as a precaution is at most the limit divided by this.
+/// Larger: more requests wait for a lease. Smaller: other nodes have to recall it.
 const PRECAUTION_DIVISOR: u64 = 20;
-/// The number of running requests is assumed to rise by up to a quarter.
+/// The number of running requests is assumed to rise by up to itself divided by this.
+/// Larger: more of them wait. Smaller: a lost machine takes more with it.
 const FLUCTUATION_DIVISOR: u64 = 4;
 
 impl LocalBucketState {

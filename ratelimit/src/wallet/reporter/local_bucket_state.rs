@@ -21,6 +21,7 @@ use crate::wallet::demand::{Demand, Sizing};
 use crate::wallet::local_bucket::LocalBucket;
 
 /// An amount below the limit divided by this is negligible.
+/// Larger: occasional callers fill every report. Smaller: balances lag, and a lost machine takes more with it.
 pub(super) const MINOR_DIVISOR: u64 = 10_000;
 
 /// The prefetch state of the next window's lease.

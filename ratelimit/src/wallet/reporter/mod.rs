@@ -59,6 +59,7 @@ const SWEEP_ENTRIES: usize = 64;
 /// The periodic sweep checks every entry for eviction once in this many calls of `sweep_on_tick`.
 const TICKS_PER_SWEEP: usize = 1_024;
 /// The round-trip time assumed before the first response.
+/// Larger: first leases are too large. Smaller: they are too small for a distant leader.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
 
 /// Builds batches for the leader and applies its responses.

@@ -10,7 +10,8 @@ use crate::quota_state::RECALL_RETRY_MS;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
-/// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
+/// After a recall, a node keeps what it expects to spend in this time, and then checks again for a surplus.
+/// Larger: the other node gets less, and later. Smaller: this node's own requests wait.
 pub(super) const SURPLUS_CHECK_MS: u64 = 50;
 
 impl LocalBucketState {

@@ -11,19 +11,20 @@ use super::tracked::Role;
 use crate::quota_state::{PREFETCH_DIVISOR, RECALL_RETRY_MS};
 use crate::time::{NodeTime, Timestamp};
 
-/// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
-/// enough in a short one.
+/// A failed prefetch is retried after the window's remaining time divided by this.
+/// Larger: long windows retry often. Smaller: short ones end first.
 const PREFETCH_RETRY_DIVISOR: u64 = 4;
-/// An idle lease that cannot be returned is checked again after half its idle time, but at most this late. The backoff
-/// matters because there may be a million such leases.
+/// An idle lease that cannot be returned is checked again after half its idle time, but at most this late.
+/// Larger: it is returned late. Smaller: a million such leases keep the timers busy.
 const MAX_IDLE_RECHECK_MS: u64 = 60_000;
-/// A lease that is unused for this many horizons is returned. Until then it serves repeat callers, and the leader
-/// recalls it if other nodes need it.
+/// A lease that is unused for this many horizons is returned.
+/// Larger: nodes and the leader keep more leases. Smaller: repeat callers wait for a new one.
 const IDLE_HORIZONS: u64 = 12;
-/// The max idle time of a lease on a budget per agent session. Such a bucket closes after an idle timeout, which starts
-/// only when its leases have been returned.
+/// The max idle time of a lease on a budget per agent session. Larger: the session's idle timeout, which starts after
+/// that, ends late. Smaller: an agent waits for a lease after each pause.
 const MAX_SESSION_LEASE_MS: u64 = 30_000;
 /// A lease that is unused for this many horizons needs no successor in the next window.
+/// Larger: callers who have left get leases. Smaller: slow callers wait when a window begins.
 const UNUSED_HORIZONS: u64 = 2;
 
 impl LocalBucketState {

@@ -21,17 +21,23 @@ use crate::wallet::shared::NO_RESPONSE_YET;
 /// A batch is full at this many items, although the last local bucket may add a few more. It is half of the quota
 /// state's limit.
 pub(super) const MAX_ITEMS: usize = limits::MAX_ITEMS / 2;
-/// The interval of heartbeats, two of which may be lost.
+/// The interval of heartbeats.
+/// Larger: two lost ones let the leases expire. Smaller: idle nodes write more to the log.
 pub(super) const HEARTBEAT_MS: u64 = VALIDITY_MS / 3;
 /// The interval of anything that no request waits for: spend, a share's minor news, and a repeated prefetch.
+/// Larger: balances lag. Smaller: the log grows faster.
 pub(super) const REPORT_MS: u64 = 1_000;
 /// The interval of spend from the last tenth of a bucket.
+/// Larger: other nodes wait for an amount that is spent. Smaller: the log grows faster near a limit.
 const REPORT_SOON_MS: u64 = 100;
 /// The interval of usage rows if there are many, and of the check for negligible spend that is due.
+/// Larger: the ledger lags. Smaller: repeated requests are not summed up first.
 const SLOW_REPORT_MS: u64 = 5_000;
 /// Negligible spend stays unreported for at most this long.
+/// Larger: balances lag. Smaller: occasional callers fill every report.
 const MAX_UNREPORTED_MS: u64 = 30_000;
 /// A batch without a response is resent after this long, or after `ROUND_TRIPS`.
+/// Larger: a lost batch delays requests longer. Smaller: a slow flush sends batches twice.
 const RESEND_MS: u64 = 500;
 
 /// A batch that is waiting for its response.

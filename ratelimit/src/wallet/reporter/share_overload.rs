@@ -10,8 +10,10 @@ use crate::time::NodeTime;
 use crate::unit::Amount;
 
 /// If the cluster has no larger share to give, requests that would wait longer than this are refused.
+/// Larger: overload delays every request. Smaller: bursts that a queue would absorb are refused.
 const MAX_QUEUE_MS: u64 = 3_000;
-/// The time that shares need to reach their sizes. Until then, a small share does not indicate overload.
+/// The time that shares need to reach their sizes. Larger: overload, or a share that never arrives, is noticed late.
+/// Smaller: requests are refused while the leader still recalls.
 pub(super) const WARM_UP_MS: u64 = 5_000;
 
 impl LocalBucketState {

@@ -8,18 +8,22 @@ use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::demand::{Demand, MEMORY_MS};
 
 /// The interval between two samples of the demand.
+/// Larger: shares follow traffic late. Smaller: timers run more often.
 pub(super) const SAMPLE_MS: u64 = 250;
-/// Demand is averaged over at least this time, so that the first few requests do not look like a high rate.
+/// Demand is averaged over at least this time.
+/// Larger: a new share grows slowly. Smaller: the first few requests look like a high rate.
 const MIN_AVERAGING_MS: u64 = 1_000;
 /// A share is sized to serve its waiting requests within this time, on top of new ones.
+/// Larger: queues last longer. Smaller: each burst takes shares from other nodes.
 const CATCH_UP_MS: u64 = 2_000;
-/// A size is rounded up only from this many hundredths on: 1.14 becomes 1, and 1.15 becomes 2. One request per fill
-/// time gives 1.10 with the margin, and should still get a size of 1.
+/// A size is rounded up only from this many hundredths on: 1.14 becomes 1, and 1.15 becomes 2. Larger: small shares
+/// fall short of their traffic. Smaller: one request per fill time, which is 1.10 with the margin, takes two.
 const ROUND_UP_FROM_HUNDREDTHS: u128 = 15;
-/// The wanted size shrinks only after demand has been clearly lower for this long, because each move of a unit to
-/// another node loses some of its refill.
+/// The wanted size shrinks only after demand has been clearly lower for this long.
+/// Larger: other nodes wait for it. Smaller: units keep moving between nodes, and lose refills.
 const SHRINK_AFTER_MS: u64 = 2_500;
-/// Demand is clearly lower if it is below the wanted size by at least an eighth.
+/// Demand is clearly lower if it is below the wanted size by that size divided by this.
+/// Larger: noise resizes shares. Smaller: they stay too large.
 const SHRINK_DIVISOR: u64 = 8;
 
 /// The demand since a local bucket began to use shares.

@@ -16,15 +16,20 @@ use crate::time::{NodeTime, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::window::{Refill, SECOND_MS};
 
-/// Traffic counts as steady only after this many recent requests, because one request has no rate.
+/// Traffic counts as steady only after this many recent requests.
+/// Larger: slow callers keep losing their shares. Smaller: a single request keeps one.
 const MIN_STEADY_REQUESTS: u64 = 2;
 /// Sharing pauses if the leader has promised too small a share for one request for this long.
+/// Larger: that request times out. Smaller: sharing ends before other shares can shrink.
 const GIVE_UP_ON_SMALL_SHARE_MS: u64 = 1_000;
-/// Shares of one-second windows are requested this long ahead, which leaves time to move them between regions.
+/// Shares of one-second windows are requested this long ahead.
+/// Larger: they follow traffic late. Smaller: there is no time to move them between regions.
 const LEAD_MS: u64 = 4_000;
 /// Min time between two refills of a share.
+/// Larger: requests wait for a refill that is due. Smaller: timers run more often.
 const MIN_REFILL_MS: u64 = 10;
-/// The leader is near if a round trip takes at most a tenth of the fill time.
+/// The leader is near if a round trip takes at most the fill time divided by this. Larger: near nodes return units
+/// empty, so the next holder waits. Smaller: distant ones lose the refill of units in transit.
 const NEAR_LEADER_DIVISOR: u64 = 10;
 
 /// What the recent demand calls for.

@@ -13,8 +13,10 @@ use crate::unit::Amount;
 use crate::window::{self, Refill};
 
 /// A second wait within this time starts sharing, and this long without a request ends it.
+/// Larger: rare callers hold shares. Smaller: steady ones keep waiting for leases.
 pub(super) const BUSY_MS: u64 = 3_000;
 /// How long ordinary leases are used when sharing pauses.
+/// Larger: requests wait for the leader longer. Smaller: the node keeps switching.
 pub(super) const PAUSE_MS: u64 = 10_000;
 
 /// The recent waits of a local bucket that is not sharing.

@@ -9,15 +9,19 @@ use crate::time::NodeTime;
 use crate::unit::Amount;
 
 /// An amount is returned after no request has needed it for this long, plus `SHRINK_ROUND_TRIPS`.
+/// Larger: a lost machine takes more with it. Smaller: the next burst waits.
 const SHRINK_AFTER_MS: u64 = 2_000;
 /// The longer a new lease takes, the longer an unused amount is kept.
+/// Larger: distant nodes keep more at risk. Smaller: their callers wait for another region.
 const SHRINK_ROUND_TRIPS: u64 = 20;
-/// A lease shrinks to this multiple of its target, so that it is not restocked right afterwards.
+/// A lease shrinks to this multiple of its target.
+/// Larger: more stays at risk. Smaller: it is restocked right afterwards.
 const KEPT_TARGETS: u64 = 2;
-/// A lease that shrinks keeps the cost of this many requests, for occasional callers.
+/// A lease has room for this many requests of an occasional caller.
+/// Larger: a lost machine takes more with it. Smaller: that caller waits.
 pub(super) const KEPT_REQUESTS: u64 = 4;
-/// A lease that shrinks also keeps enough for one whole reservation, if that is at most the limit divided by this
-/// (0.08%). An occasional caller can then be served even while the cluster has no quorum.
+/// A lease that shrinks also keeps one whole reservation, if that is at most the limit divided by this.
+/// Larger: fewer occasional callers are served without a quorum. Smaller: a lost machine takes more with it.
 const KEPT_RESERVATION_DIVISOR: u64 = 1_250;
 
 /// The periodic check for a part of the lease that no request needs.

@@ -16,6 +16,7 @@ use super::{Flush, Journal, Log, page_cache};
 use crate::sync::lock;
 
 /// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
+/// Larger: recovery takes longer. Smaller: checkpoints compete with requests for the disk.
 const THRESHOLD_BYTES: u64 = 16 << 20;
 
 impl Journal {

@@ -46,6 +46,7 @@ use super::metric_names;
 use crate::sync::lock;
 
 /// A disk on which a flush takes longer than this is slow.
+/// Larger: a disk that delays leases is not treated as slow. Smaller: a healthy one is.
 const SLOW_FLUSH: Duration = Duration::from_millis(50);
 
 /// The journal of the current session. Its locks are taken in the order of the fields.

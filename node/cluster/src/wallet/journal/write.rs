@@ -18,6 +18,7 @@ use super::{Journal, PendingWrite};
 use crate::sync::lock;
 
 /// Writes count as stalled once they have made no progress for this long.
+/// Larger: a stall is noticed late. Smaller: a busy disk counts as stalled.
 const MIN_STALL: Duration = Duration::from_millis(500);
 
 /// Records are waiting to be written, and the count of written records has stayed at `written` since `since`.

@@ -32,10 +32,13 @@ use crate::window::Window;
 use crate::window::rolling::BucketPart;
 
 /// The interval between reports if there are changes, none of them urgent.
+/// Larger: the global quota state decides on older figures. Smaller: both logs grow faster.
 const REPORT_MS: u64 = 250;
 /// The interval between reports if nothing has changed.
+/// Larger: an idle group counts as disconnected. Smaller: an idle cluster writes more.
 const HEARTBEAT_MS: u64 = 1_000;
 /// The group is partitioned if a report is unconfirmed for this long.
+/// Larger: requests wait longer for a loan that cannot come. Smaller: an election gives 503s.
 const PARTITIONED_AFTER_MS: u64 = 4_000;
 
 /// A regional group's record of its exchange with the global quota state.

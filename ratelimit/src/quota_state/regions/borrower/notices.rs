@@ -23,8 +23,10 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 
 /// A bucket that nodes requested within this time is in use, and a recall takes only part of it.
+/// Larger: quiet regions keep what a busy one needs. Smaller: amounts move back and forth between regions.
 pub(super) const IN_USE_MS: u64 = 3_000;
-/// Time allowed for nodes to reply to a recall.
+/// Time in which the group passes on what its nodes return after a recall.
+/// Larger: it gives away what its own requests need. Smaller: late returns stay in the region.
 const RECALL_MS: u64 = 1_000;
 
 /// What a batch of notices has changed, as far as it needs more work after the last notice.

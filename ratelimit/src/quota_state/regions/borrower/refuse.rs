@@ -14,7 +14,8 @@ use crate::quota_state::regions::messages::{Availability, Urgency};
 use crate::unit::Amount;
 use crate::window::{RefillProgress, Window};
 
-/// How long an availability stays valid. Longer than a node caches a denial.
+/// How long an availability stays valid. Larger: the group refuses on outdated figures. Smaller: it expires before a
+/// node's denial, and hopeless requests wait for another region.
 const AVAILABILITY_TTL_MS: u64 = 15_000;
 
 impl QuotaState {

@@ -20,8 +20,10 @@ use crate::unit::Amount;
 /// Max total length of the names in one report's rows.
 const MAX_ROW_BYTES: usize = 4 << 20;
 /// A bucket is restocked if nodes requested from it within this time.
+/// Larger: quiet regions take from busy ones. Smaller: slow callers wait for another region.
 const WANTED_MS: u64 = 1_000;
-/// Initial backoff between top-up requests. It doubles each time.
+/// Initial backoff between top-up requests, which doubles each time. Larger: a partition more often finds the group
+/// with a partial advance. Smaller: reports fill with requests for exhausted buckets.
 pub(super) const TOP_UP_MS: u64 = 10_000;
 
 impl QuotaState {

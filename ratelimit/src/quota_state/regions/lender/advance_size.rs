@@ -15,7 +15,8 @@ use crate::quota_state::regions::messages::Advance;
 use crate::unit::Amount;
 use crate::window::Refill;
 
-/// At most half of a budget is advanced to regions. The rest is granted on demand, without a recall.
+/// At most a budget's limit divided by this is advanced to regions.
+/// Larger: a partitioned region runs out sooner. Smaller: more grants need a recall, and a lost group strands more.
 const ADVANCE_DIVISOR: u64 = 2;
 
 impl QuotaState {

@@ -9,7 +9,8 @@ use crate::quota_state::accounts::{LeaseIndex, Recall};
 use crate::quota_state::regions::messages::Availability;
 use crate::unit::Amount;
 
-/// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
+/// A region that is using a bucket is assumed to spend its capacity divided by this before a recall arrives.
+/// Larger: requests wait for recalls that bring nothing. Smaller: they are refused although a recall would help.
 const RECALL_LAG_DIVISOR: u64 = 25;
 
 impl QuotaState {

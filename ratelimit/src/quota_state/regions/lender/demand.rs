@@ -19,6 +19,7 @@ use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 
 /// Spend is measured over periods of this length. Earlier periods count half as much with each period that passes.
+/// Larger: advances stay large after traffic has moved. Smaller: they change often, and each change is a notice.
 const PERIOD_MS: u64 = 10 * 60_000;
 
 /// The global quota state's measurements of one group, and what it has told the group in data format 4.
