@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
 
 /// The longest period: a hundred years.
-/// Larger: refills could overflow. Smaller: budgets that exist would become invalid.
+/// Larger: times come closer to overflowing. Smaller: existing budgets become invalid.
 const MAX_PERIOD_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1000;
 
 /// A rolling window.

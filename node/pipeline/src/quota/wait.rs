@@ -18,6 +18,10 @@ impl Wait {
         Self { started: Instant::now() }
     }
 
+    pub(crate) const fn since(started: Instant) -> Self {
+        Self { started }
+    }
+
     pub(crate) fn elapsed(self) -> Duration {
         self.started.elapsed()
     }

@@ -301,10 +301,10 @@ fn write_timestamp(now_ms: u64, reset_after: Duration, text: &mut String) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn state(unit: Unit, until: Option<u64>) -> BudgetState {
+    pub(crate) fn state(unit: Unit, until: Option<u64>) -> BudgetState {
         let left = Remaining { amount: 33, until_ms: until };
         BudgetState {
             is_concurrency_limit: false,

@@ -15,6 +15,9 @@ pub(crate) struct Denial {
     pub(super) on_exhausted: OnExhausted,
     /// The budget that refused, with its local bucket. `None` if no balance caused the denial.
     pub(super) bucket: Option<RequestBucket>,
+    /// Set if the size rests on default response lengths, and running requests will provide real ones in about this
+    /// time. Those may be shorter.
+    pub(super) provisional_for: Option<Duration>,
 }
 
 impl From<BudgetRefusal> for Denial {
@@ -25,7 +28,7 @@ impl From<BudgetRefusal> for Denial {
 
 impl From<Refusal> for Denial {
     fn from(refusal: Refusal) -> Self {
-        Self { refusal, on_exhausted: OnExhausted::Refuse, bucket: None }
+        Self { refusal, on_exhausted: OnExhausted::Refuse, bucket: None, provisional_for: None }
     }
 }
 
@@ -47,9 +50,11 @@ impl Denial {
         matches!(self.refusal, Refusal::Budget(BudgetRefusal::Contended { .. }))
     }
 
-    /// Turns an exhausted budget into a temporary refusal that suggests a retry after `wait`.
-    pub(super) fn into_temporary(self, wait: Duration) -> Self {
-        if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = self.refusal {
+    /// Turns an exhausted budget into a temporary refusal, if the size was provisional.
+    pub(super) fn temporary_if_provisional(self) -> Self {
+        if let Some(wait) = self.provisional_for
+            && let Refusal::Budget(BudgetRefusal::Exhausted(state)) = self.refusal
+        {
             return Self { refusal: BudgetRefusal::Contended { state, wait }.into(), ..self };
         }
         self

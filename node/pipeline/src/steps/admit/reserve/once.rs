@@ -1,10 +1,8 @@
-//! Asks the wallet once for a reservation of one size, and turns its refusal into a denial.
-//!
-//! The wallet gets one amount for each budget, and `Refused::part` is the index of the budget that could not pay. The
-//! request is repeated at once only if the budgets or the wallet have changed, or an alternative budget can pay.
+//! Asks the wallet once for a reservation of one size, and turns its refusal into a denial. The request is repeated at
+//! once only if the budgets or the wallet have changed, or an alternative budget can pay.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
@@ -12,34 +10,45 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
-use super::{Attempt, PendingReservation};
+use super::PendingReservation;
+use crate::billing::active::ActiveReservation;
 use crate::quota::{self, Remaining, RequestBucket};
+use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 use crate::steps::admit::decision::ReservationSize;
 use crate::steps::admit::denial::Denial;
+use crate::steps::admit::estimate::MEDIAN;
 use crate::steps::admit::revocation;
+
+/// The result of asking the wallet.
+pub(super) enum Reserved {
+    Yes(Box<ActiveReservation>),
+    /// Waiting or a smaller size may succeed.
+    TryAgain(Denial),
+    Stop(Denial),
+}
 
 impl PendingReservation<'_> {
     /// Reserves the cost of a response of `size`, and waits for it until `until`.
-    pub(super) async fn reserve(
-        &mut self,
-        size: ReservationSize,
-        mut until: Instant,
-    ) -> Result<Attempt, Denial> {
+    pub(super) async fn reserve(&mut self, size: ReservationSize, until: Instant) -> Reserved {
+        self.ask_wallet(size, until).await.unwrap_or_else(|refusal| Reserved::Stop(refusal.into()))
+    }
+
+    async fn ask_wallet(&mut self, size: ReservationSize, mut until: Instant) -> Result<Reserved, Refusal> {
         // The account's budgets are looked up again at most once.
         let mut refreshed = false;
         loop {
             let amounts = self.estimate.amounts(size.length)?;
             let intent = self.estimate.intent(size.length);
             let buckets = &self.estimate.account.buckets;
-            let timeout = until.min(self.final_deadline).saturating_duration_since(Instant::now());
+            let timeout = until.min(self.attempts.final_deadline()).saturating_duration_since(Instant::now());
             let requested = (buckets.local_buckets(), &amounts[..]);
             let Refused { part: index, reason } =
                 match buckets.wallet().reserve(requested, &intent, timeout).await {
                     Ok(reservation) => {
                         revocation::check(self.routed, buckets, buckets.wallet()).await?;
-                        return Ok(Ok(Box::new(self.estimate.activate(reservation, size))));
+                        return Ok(Reserved::Yes(Box::new(self.estimate.activate(reservation, size))));
                     }
                     Err(refused) => refused,
                 };
@@ -59,7 +68,7 @@ impl PendingReservation<'_> {
             } else {
                 let refused = self.refusal_to_report(Refused { part: index, reason }, &amounts);
                 let amount = amounts.get(refused.part).copied().unwrap_or_default();
-                return self.denial(refused, amount);
+                return Ok(self.denial(refused, amount));
             }
         }
     }
@@ -103,17 +112,13 @@ impl PendingReservation<'_> {
         self.estimate.account.buckets.iter().filter(|bucket| group(bucket) == Some(refused_group)).count() > 1
     }
 
-    /// Translates the wallet's refusal of `amount`. `Ok(Err(_))` allows further attempts, and `Err(_)` ends them.
-    fn denial(
-        &self,
-        Refused { part: index, reason: refusal_reason }: Refused,
-        amount: Amount,
-    ) -> Result<Attempt, Denial> {
+    /// Translates the wallet's refusal of `amount`.
+    fn denial(&self, Refused { part: index, reason: refusal_reason }: Refused, amount: Amount) -> Reserved {
         // A refusal whose index names no budget concerns the wallet itself.
         let Some(bucket @ RequestBucket { budget, .. }) = self.estimate.account.buckets.get(index) else {
             let is_backlog = refusal_reason == RefusalReason::Backlog;
             let cause = if is_backlog { Unavailable::UsageBacklog } else { Unavailable::JournalFailed };
-            return Err(BudgetRefusal::Unavailable { budget: None, cause }.into());
+            return Reserved::Stop(BudgetRefusal::Unavailable { budget: None, cause }.into());
         };
         let on_exhausted = budget.budget.on_exhausted;
         let remaining = quota::remaining_uncached(&self.routed.gateway.member, bucket);
@@ -126,26 +131,42 @@ impl PendingReservation<'_> {
         let budget_name = || Some(budget.resource.clone());
         let inconclusive = |cause| Denial::from(BudgetRefusal::Unavailable { budget: budget_name(), cause });
         let deny = |refusal: BudgetRefusal| {
-            Ok(Err(Denial { refusal: refusal.into(), on_exhausted, bucket: Some(bucket.clone()) }))
+            let provisional_for = self.is_provisional(bucket).then(|| self.typical_duration());
+            Reserved::TryAgain(Denial {
+                refusal: refusal.into(),
+                on_exhausted,
+                bucket: Some(bucket.clone()),
+                provisional_for,
+            })
         };
         match refusal_reason {
             RefusalReason::Exhausted { until_ms, .. } => {
                 deny(BudgetRefusal::Exhausted(state(Some(until_ms))))
             }
-            RefusalReason::NeedsLease => Ok(Err(inconclusive(Unavailable::NoLease))),
+            RefusalReason::NeedsLease => Reserved::TryAgain(inconclusive(Unavailable::NoLease)),
             RefusalReason::Contended { .. } => {
                 deny(BudgetRefusal::Contended { state: state(None), wait: self.typical_duration() })
             }
             RefusalReason::TooLarge { .. } => deny(BudgetRefusal::OverBudget(state(None))),
             // The wallet also reports a failed journal as `Unreachable`.
             RefusalReason::Unreachable if self.routed.gateway.member.wallet.failure().is_some() => {
-                Err(inconclusive(Unavailable::JournalFailed))
+                Reserved::Stop(inconclusive(Unavailable::JournalFailed))
             }
-            RefusalReason::Unreachable => Ok(Err(inconclusive(Unavailable::NoResponse))),
-            RefusalReason::NoBucket { .. } => Err(inconclusive(Unavailable::NoBucket)),
-            RefusalReason::Draining => Err(inconclusive(Unavailable::Draining)),
-            RefusalReason::QueueFull { .. } => Err(inconclusive(Unavailable::QueueFull)),
-            RefusalReason::Backlog => Err(inconclusive(Unavailable::UsageBacklog)),
+            RefusalReason::Unreachable => Reserved::TryAgain(inconclusive(Unavailable::NoResponse)),
+            RefusalReason::NoBucket { .. } => Reserved::Stop(inconclusive(Unavailable::NoBucket)),
+            RefusalReason::Draining => Reserved::Stop(inconclusive(Unavailable::Draining)),
+            RefusalReason::QueueFull { .. } => Reserved::Stop(inconclusive(Unavailable::QueueFull)),
+            RefusalReason::Backlog => Reserved::Stop(inconclusive(Unavailable::UsageBacklog)),
         }
+    }
+
+    fn is_provisional(&self, bucket: &RequestBucket) -> bool {
+        let has_statistics = self.estimate.account.usage_stats.length(MEDIAN).is_some();
+        self.estimate.limits_output() && !has_statistics && bucket.local_bucket.is_held()
+    }
+
+    /// The typical duration of a response from this model.
+    fn typical_duration(&self) -> Duration {
+        self.estimate.account.usage_stats.model.average_duration()
     }
 }
