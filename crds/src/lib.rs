@@ -32,7 +32,9 @@ pub use load::{
     API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, json_schema, parse, parse_as_is,
     parse_foreign, secret_fields,
 };
-pub use problem::{BINDS_NOBODY, Problem, Severity, SourceLocation, without_consequences};
+pub use problem::{
+    Expected, PortConflict, Problem, ProblemKind, Severity, SourceLocation, without_consequences,
+};
 pub use resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
     BackendTlsPolicySpec, BackendTrafficPolicySpec, BillMappingSpec, BilledTokenType, BillingAccountSpec,

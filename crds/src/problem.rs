@@ -17,10 +17,109 @@ pub struct Problem {
     pub value: String,
     /// A phrase that follows "expected", such as `at most 16 entries`. A reason or consequence goes in parentheses.
     pub expected: String,
+    /// What is wrong, for code that decides on it.
+    pub kind: ProblemKind,
     /// The effect on the resource.
     pub severity: Severity,
     /// The source location, if the resource came from text.
     pub location: Option<SourceLocation>,
+}
+
+/// The problems that code tells apart. A resource is named as `namespace/name`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum ProblemKind {
+    /// Any other problem.
+    Other,
+    /// A name or pattern matches nothing.
+    MatchesNothing,
+    /// No Consumer has a Team's team.
+    BindsNobody,
+    /// A restriction has no value.
+    BlankField,
+    /// The cause is another resource's problem.
+    Consequence,
+    /// A reference to this resource, with its kind in front, is broken.
+    NotFound(String),
+    /// A reference has an unsupported group or kind.
+    WrongKind,
+    /// No ReferenceGrant allows a reference to another namespace.
+    MissingGrant,
+    /// The target has an older policy of this kind.
+    OlderPolicyApplies,
+    /// This resource already has the key, name, model or path.
+    TakenBy(String),
+    /// A route's parent has no served listener with that name and port.
+    NoServedListener,
+    /// No listener of a route's parent allows the route.
+    NotAllowedByListeners,
+    /// No listener of a route's parent has one of its hostnames.
+    NoMatchingHostname,
+    /// The listener with this name cannot have its port.
+    PortConflict(String, PortConflict),
+}
+
+/// Why a listener cannot have its port.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum PortConflict {
+    /// The nodes use the port themselves.
+    Reserved,
+    /// An earlier listener has another protocol on it.
+    Protocol,
+    /// An earlier listener of this Gateway serves the hostname on it.
+    Hostname(String),
+}
+
+impl ProblemKind {
+    /// The resource that won, if the problem is a conflict.
+    pub fn winner(&self) -> Option<&str> {
+        if let Self::TakenBy(winner) | Self::PortConflict(_, PortConflict::Hostname(winner)) = self {
+            Some(winner)
+        } else {
+            None
+        }
+    }
+
+    /// Pairs this kind with the text of its problem.
+    pub(crate) fn expecting(self, text: impl Into<String>) -> Expected {
+        Expected { text: text.into(), kind: self }
+    }
+}
+
+/// The `expected` text and the `kind` of a problem. A text alone has the kind `Other`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expected {
+    pub(crate) text: String,
+    pub(crate) kind: ProblemKind,
+}
+
+impl<T: Into<String>> From<T> for Expected {
+    fn from(text: T) -> Self {
+        ProblemKind::Other.expecting(text)
+    }
+}
+
+impl Expected {
+    /// Appends to the text, and keeps the kind.
+    pub(crate) fn followed_by(self, suffix: &str) -> Self {
+        Self { text: self.text + suffix, ..self }
+    }
+
+    /// The referenced resource has problems of its own. `whose` names it.
+    pub(crate) fn valid(what: &str, whose: impl fmt::Display) -> Self {
+        ProblemKind::Consequence.expecting(format!("a valid {what} (see the problems reported for {whose})"))
+    }
+
+    /// The referenced resource does not exist. `hint` is empty, or begins with a semicolon.
+    pub(crate) fn existing(kind: &str, name: impl fmt::Display, hint: &str) -> Self {
+        let text = format!("an existing {kind} ({name} was not found{hint})");
+        ProblemKind::NotFound(format!("{kind} {name}")).expecting(text)
+    }
+
+    /// The target already has `policy`, such as `SecurityPolicy`.
+    pub(crate) fn without_another(policy: &str) -> Self {
+        ProblemKind::OlderPolicyApplies
+            .expecting(format!("a target without another {policy} (the older policy applies)"))
+    }
 }
 
 /// The effect of a problem on its resource.
@@ -46,14 +145,14 @@ pub struct SourceLocation {
 pub(crate) struct FieldError {
     pub(crate) field: String,
     pub(crate) value: String,
-    pub(crate) expected: String,
+    pub(crate) expected: Expected,
 }
 
 impl FieldError {
     pub(crate) fn new(
         field: impl Into<String>,
         value: impl Into<String>,
-        expected: impl Into<String>,
+        expected: impl Into<Expected>,
     ) -> Self {
         Self { field: field.into(), value: value.into(), expected: expected.into() }
     }
@@ -79,37 +178,12 @@ pub(crate) fn report_once(problems: &mut Vec<Problem>, problem: Problem) {
     }
 }
 
-/// Ends the `expected` text of the warning about a name or pattern that matches nothing.
-pub(crate) const MATCHES_NOTHING: &str = "(this pattern matches nothing)";
-/// Part of the `expected` text of the warning about a Team whose team has no Consumer.
-pub const BINDS_NOBODY: &str = "until then, this Team binds nobody";
-/// Ends the `expected` text of the warning about a restriction that has no value.
-pub(crate) const RESTRICTS_NOTHING: &str = "(a blank field restricts nothing)";
-/// Part of the `expected` text of a problem that is only a consequence of another resource's problem.
-pub(crate) const SEE_OTHER_PROBLEMS: &str = "see the problems reported for";
-/// Part of the `expected` text for a broken reference: `an existing Kind (namespace/name was not found)`.
-pub(crate) const NOT_FOUND: &str = "was not found";
-
-impl Problem {
-    /// Whether the problem says that a name matches nothing.
-    pub fn is_unmatched_name(&self) -> bool {
-        self.expected.ends_with(MATCHES_NOTHING)
-    }
-
-    /// Whether the problem says that a restriction has no value.
-    pub fn is_blank_field(&self) -> bool {
-        self.expected.ends_with(RESTRICTS_NOTHING)
-    }
-}
-
 /// Leaves out the problems that probably follow from another one, so that one mistake gives one error.
 pub fn without_consequences(mut problems: Vec<Problem>) -> Vec<Problem> {
     // The resources that have an error of their own, each as `Kind namespace/name`.
     let invalid: HashSet<String> = problems
         .iter()
-        .filter(|problem| {
-            problem.severity == Severity::Rejected && !problem.expected.contains(SEE_OTHER_PROBLEMS)
-        })
+        .filter(|problem| problem.severity == Severity::Rejected && problem.kind != ProblemKind::Consequence)
         .map(|problem| problem.resource.clone())
         .collect();
     if invalid.is_empty() {
@@ -119,22 +193,14 @@ pub fn without_consequences(mut problems: Vec<Problem>) -> Vec<Problem> {
     // A document that cannot be read could have defined any resource that seems to be missing.
     let has_unread_document = invalid.iter().any(|resource| resource.starts_with("document "));
     problems.retain(|problem| {
-        let is_unmatched = problem.is_unmatched_name() && problem.severity == Severity::Ignored;
+        let is_unmatched = problem.kind == ProblemKind::MatchesNothing && problem.severity == Severity::Ignored;
         let refers_to_invalid =
-            missing_resource(problem).is_some_and(|target| has_unread_document || invalid.contains(&target));
+            matches!(&problem.kind, ProblemKind::NotFound(target) if has_unread_document || invalid.contains(target));
         let is_consequence =
-            is_unmatched || refers_to_invalid || problem.expected.contains(SEE_OTHER_PROBLEMS);
+            is_unmatched || refers_to_invalid || problem.kind == ProblemKind::Consequence;
         !is_consequence
     });
     problems
-}
-
-/// If the problem is a broken reference, returns its target. For example, the `expected` text
-/// `an existing Secret (default/key was not found)` gives `Secret default/key`.
-fn missing_resource(problem: &Problem) -> Option<String> {
-    let (reference, _) = problem.expected.split_once(NOT_FOUND)?;
-    let target = reference.trim_start_matches("an existing ").replace('(', "");
-    Some(target.trim().to_owned())
 }
 
 impl fmt::Display for Severity {
@@ -183,6 +249,7 @@ mod tests {
             field: "spec.rules[0].backendRefs".into(),
             value: excerpt("a\nb"),
             expected: "at most 128 entries".into(),
+            kind: ProblemKind::Other,
             severity: Severity::Rejected,
             location: Some(SourceLocation { file: "in.yaml".into(), line: 12 }),
         };
@@ -191,6 +258,7 @@ mod tests {
         problem = Problem {
             field: String::new(),
             value: String::new(),
+            kind: ProblemKind::Other,
             severity: Severity::Ignored,
             location: None,
             ..problem

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::gateways::{ALL, CompiledGateway, CompiledListener};
 use super::index::{Entries, Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, Severity, excerpt};
+use crate::problem::{Expected, Problem, ProblemKind, Severity, excerpt};
 use crate::resources::{
     AI_GROUP, AiGatewayRouteSpec, GATEWAY_GROUP, Hostname, HttpRouteSpec, McpRouteSpec, ParentReference,
     Untyped,
@@ -209,16 +209,16 @@ fn parent_attachments<'a>(
     hosts: &[HostPattern],
     route_kind: (&str, &str),
     parent: &ParentReference,
-) -> Result<(&'a CompiledGateway, Vec<Attachment>), String> {
+) -> Result<(&'a CompiledGateway, Vec<Attachment>), Expected> {
     let ParentReference { group, kind, namespace, name, section_name, port } = parent;
     if &**group != GATEWAY_GROUP || &**kind != "Gateway" {
-        return Err(format!("a Gateway of group {GATEWAY_GROUP}"));
+        return Err(format!("a Gateway of group {GATEWAY_GROUP}").into());
     }
     let own_ns = loaded.name.namespace.as_str();
     let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), &**name);
     let Some(gateway) = listeners.gateways.iter().find(|gateway| gateway.name == target) else {
         return Err(match index.gateways.find(&target) {
-            Some(_) => format!("a valid Gateway (see the problems reported for {target})"),
+            Some(_) => Expected::valid("Gateway", &target),
             None => index.missing("Gateway", &target),
         });
     };
@@ -238,23 +238,24 @@ fn gateway_attachments(
     route_kind: (&str, &str),
     gateway: &CompiledGateway,
     is_named: impl Fn(&CompiledListener) -> bool,
-) -> Result<Vec<Attachment>, String> {
+) -> Result<Vec<Attachment>, Expected> {
     let own_ns = loaded.name.namespace.as_str();
     let mut entries: Vec<&CompiledListener> =
         gateway.entries.iter().filter(|entry| is_named(entry)).collect();
     if entries.is_empty() {
-        return Err("the name and port of a listener that is served".to_owned());
+        return Err(ProblemKind::NoServedListener.expecting("the name and port of a listener that is served"));
     }
     let (group, kind) = route_kind;
     entries.retain(|entry| entry.allowed.contains(index, own_ns) && entry.allows_kind(group, kind));
     if entries.is_empty() {
-        return Err(format!("a listener whose allowedRoutes accept {kind}s from namespace {own_ns}"));
+        let expected = format!("a listener whose allowedRoutes accept {kind}s from namespace {own_ns}");
+        return Err(ProblemKind::NotAllowedByListeners.expecting(expected));
     }
     let attachments: Vec<Attachment> =
         entries.into_iter().flat_map(|entry| listeners.attachments(entry, hosts)).collect();
     if attachments.is_empty() {
         let expected = "a listener whose hostname matches spec.hostnames (hosts of a more specific listener on the same port are excluded)";
-        return Err(expected.to_owned());
+        return Err(ProblemKind::NoMatchingHostname.expecting(expected));
     }
     Ok(attachments)
 }

@@ -9,7 +9,7 @@ use super::index::{Entry, Index};
 use super::key_values;
 use super::quota::{covers, nano_usd};
 use super::roles::{is_base_url, is_secure_url};
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{FieldError, Problem, ProblemKind, excerpt};
 use crate::resources::{BillingAccountSpec, DailyCheck, Pattern, PriceText, ReportProvider};
 use crate::snapshot::{Backend, BackendScope, BillingAccount, Threshold};
 
@@ -38,6 +38,7 @@ pub(super) fn compile(
         if let Some((backend, owner)) = conflict {
             let expected =
                 format!("backends that no other BillingAccount has ({} has {})", owner.name, backend.name);
+            let expected = ProblemKind::TakenBy(owner.name.to_string()).expecting(expected);
             problems.push(loaded.problem("spec.backends", "", expected));
             continue;
         }

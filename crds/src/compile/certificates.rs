@@ -1,6 +1,6 @@
 //! Loads listener TLS certificates and resolves references to Secrets.
 //!
-//! A `String` error describes what was expected, such as "a Secret of the core group". The caller reports it as a
+//! A `String` error describes what was expected, such as ProblemKind::WrongKind.expecting("a Secret of the core group"). The caller reports it as a
 //! problem of the field that holds the reference.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use rustls::{CertificateError, Error, RootCertStore};
 use super::grants::{self, Referrer};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt, report_once};
+use crate::problem::{Expected, Problem, ProblemKind, excerpt, report_once};
 use crate::resources::{GATEWAY_GROUP, ListenerTls, SecretContent, SecretReference, TlsMode};
 use crate::snapshot::{ResourceName, Sensitive};
 
@@ -60,7 +60,7 @@ fn certificate(
     loaded: &Loaded,
     reference: &SecretReference,
     problems: &mut Vec<Problem>,
-) -> Result<Arc<CertifiedKey>, String> {
+) -> Result<Arc<CertifiedKey>, Expected> {
     let from = Referrer::new(GATEWAY_GROUP, "Gateway", loaded.name.namespace.as_str());
     let secret = secret(index, from, reference)?;
     if secret.spec.secret_type.as_deref() != Some("kubernetes.io/tls") {
@@ -70,7 +70,7 @@ fn certificate(
         return Err(if has_certificate {
             report_invalid(secret.loaded, "type", expected, problems)
         } else {
-            expected
+            expected.into()
         });
     }
     let chain = text(secret, CHAIN, problems)?;
@@ -127,7 +127,7 @@ pub(super) fn read_key<'a>(
     name: &ResourceName,
     key: &str,
     problems: &mut Vec<Problem>,
-) -> Result<(&'a Loaded, String, String), String> {
+) -> Result<(&'a Loaded, String, String), Expected> {
     // The empty group is Kubernetes' core API group.
     match (group, kind) {
         ("", "ConfigMap") => {
@@ -138,7 +138,7 @@ pub(super) fn read_key<'a>(
             let secret = index.secret(name)?;
             Ok((secret.loaded, secret.spec.field_path(key), text(secret, key, problems)?.expose().to_owned()))
         }
-        _ => Err("a ConfigMap or a Secret of the core group".to_owned()),
+        _ => Err(ProblemKind::WrongKind.expecting("a ConfigMap or a Secret of the core group")),
     }
 }
 
@@ -147,7 +147,7 @@ pub(super) fn text(
     secret: Entry<'_, SecretContent>,
     key: &str,
     problems: &mut Vec<Problem>,
-) -> Result<Sensitive, String> {
+) -> Result<Sensitive, Expected> {
     let Entry { loaded, spec } = secret;
     spec.text(key).map_err(|reason| {
         let expected =
@@ -162,7 +162,7 @@ pub(super) fn parse_text<T>(
     key: &str,
     problems: &mut Vec<Problem>,
     parse: impl FnOnce(&str) -> Result<T, String>,
-) -> Result<T, String> {
+) -> Result<T, Expected> {
     parse(text(secret, key, problems)?.expose())
         .map_err(|expected| report_invalid(secret.loaded, &secret.spec.field_path(key), expected, problems))
 }
@@ -174,17 +174,17 @@ pub(super) fn report_invalid(
     field: &str,
     expected: impl Into<String>,
     problems: &mut Vec<Problem>,
-) -> String {
+) -> Expected {
     let Loaded { kind, name, .. } = loaded;
     let expected = expected.into();
     // In Kubernetes, a Secret or ConfigMap has no status that could show its problem.
-    let cause = if loaded.is_from_api_server() && matches!(*kind, "Secret" | "ConfigMap") {
-        format!("{name}, {field}: expected {expected}")
+    let for_referrers = if loaded.is_from_api_server() && matches!(*kind, "Secret" | "ConfigMap") {
+        format!("a valid {kind} ({name}, {field}: expected {expected})").into()
     } else {
-        format!("see the problems reported for {name}")
+        Expected::valid(kind, name)
     };
     report_once(problems, loaded.problem(field, "", expected));
-    format!("a valid {kind} ({cause})")
+    for_referrers
 }
 
 /// Resolves a Secret reference. A reference to another namespace needs a ReferenceGrant.
@@ -192,10 +192,10 @@ pub(super) fn secret<'a>(
     index: &Index<'a>,
     from: Referrer<'_>,
     reference: &SecretReference,
-) -> Result<Entry<'a, SecretContent>, String> {
+) -> Result<Entry<'a, SecretContent>, Expected> {
     let SecretReference { group, kind, name, namespace } = reference;
     if !group.is_empty() || &**kind != "Secret" {
-        return Err("a Secret of the core group".to_owned());
+        return Err(ProblemKind::WrongKind.expecting("a Secret of the core group"));
     }
 
     let target = ResourceName::new(namespace.as_ref().map_or(from.namespace, |namespace| namespace), &**name);

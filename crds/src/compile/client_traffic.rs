@@ -11,7 +11,7 @@ use super::index::{Entry, Index};
 use super::networks;
 use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::{
     CLIENT_CONNECTION_FIELD, CLIENT_FIELDS, ClientConnection, ClientIpDetection, ClientTrafficPolicySpec,
     CustomHeader, ForwardedFor, GATEWAY_GROUP, PolicyTarget, RejectedPolicy,
@@ -72,7 +72,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Cli
             if settings.validation.is_some() && older.validation.is_none() {
                 disable_targets(index, loaded);
             }
-            let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
+            let expected = Expected::without_another("ClientTrafficPolicy");
             problems.push(loaded.problem(&field, "", expected));
         }
         if targets.is_empty() {
@@ -115,7 +115,7 @@ impl ClientSettings {
         if has_tls || self.validation.is_none() {
             return Ok(target);
         }
-        Err((".name", "a target with an HTTPS listener, which client certificates need".to_owned()))
+        Err((".name", "a target with an HTTPS listener, which client certificates need".to_owned().into()))
     }
 }
 
@@ -194,13 +194,13 @@ fn address_detection(
 
 fn resolve_target(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, TargetError> {
     if !target.is_gateway() {
-        return Err((".kind", format!("a Gateway of group {GATEWAY_GROUP}")));
+        return Err((".kind", format!("a Gateway of group {GATEWAY_GROUP}").into()));
     }
     let target = Target::resolve(index, loaded, target)?;
     if let Target::Gateway(name, Some(listener)) = &target
         && !index.has_listener(name, listener)
     {
-        return Err((".sectionName", format!("the name of a listener of {name}")));
+        return Err((".sectionName", format!("the name of a listener of {name}").into()));
     }
     Ok(target)
 }

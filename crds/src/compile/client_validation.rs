@@ -15,7 +15,7 @@ use super::certificates;
 use super::grants::{self, Referrer};
 use super::index::Index;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt, report_once};
+use crate::problem::{Expected, Problem, excerpt, report_once};
 use crate::resources::{
     AltNamesSpec, ClientValidationSpec, CrlSpec, FrontendMode, FrontendValidation, GatewayListener,
     GatewaySpec, SecretReference, StringMatch, StringMatchType, ValidationMode,
@@ -128,9 +128,8 @@ impl Reader<'_, '_> {
         let provider = Arc::new(ring::default_provider());
         let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
         let builder = self.with_revocations(builder, crl)?;
-        let verifier = builder
-            .build()
-            .map_err(|error| self.report("crl.refs", "", &format!("valid lists ({error})")))?;
+        let verifier =
+            builder.build().map_err(|error| self.report("crl.refs", "", format!("valid lists ({error})")))?;
         Ok(ClientValidation { authorities, verifier: Some(verifier), ..ClientValidation::default() })
     }
 
@@ -158,7 +157,7 @@ impl Reader<'_, '_> {
             match self.read_pem(reference, key) {
                 Ok(objects) => all.extend(objects),
                 Err(expected) => {
-                    return Err(self.report(&format!("{field}[{i}]"), &reference.name, &expected));
+                    return Err(self.report(&format!("{field}[{i}]"), &reference.name, expected));
                 }
             }
         }
@@ -166,7 +165,7 @@ impl Reader<'_, '_> {
     }
 
     /// Reads the PEM objects under `key` in one Secret or ConfigMap. An error is the `expected` text of a problem.
-    fn read_pem<T: PemObject>(&mut self, reference: &SecretReference, key: &str) -> Result<Vec<T>, String> {
+    fn read_pem<T: PemObject>(&mut self, reference: &SecretReference, key: &str) -> Result<Vec<T>, Expected> {
         let SecretReference { group, kind, name, namespace } = reference;
         let own = &self.loaded.name.namespace;
         let target = ResourceName::new(namespace.as_deref().unwrap_or(own), &**name);
@@ -213,7 +212,7 @@ impl Reader<'_, '_> {
                 self.report(
                     &format!("subjectAltNames.{field}[{i}].value"),
                     value,
-                    &format!("a regular expression ({error})"),
+                    format!("a regular expression ({error})"),
                 )
             })
         };
@@ -221,7 +220,7 @@ impl Reader<'_, '_> {
     }
 
     /// Reports a problem at `field`, which is below the reader's path.
-    fn report(&mut self, field: &str, value: &str, expected: &str) -> InvalidValidation {
+    fn report(&mut self, field: &str, value: &str, expected: impl Into<Expected>) -> InvalidValidation {
         let field = format!("{}.{field}", self.path);
         report_once(self.problems, self.loaded.problem(&field, excerpt(value), expected));
         InvalidValidation

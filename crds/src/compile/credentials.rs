@@ -13,7 +13,7 @@ use super::grants::Referrer;
 use super::index::{self, Index, pool_name};
 use super::{aws, azure, google, keys, openai};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::{
     AI_GROUP, BackendSecurityPolicySpec, CredentialSource, DynamicMetadata, PolicyType, RequestHeaders,
     SecretContent, SecretKey, SecretReference,
@@ -154,7 +154,7 @@ pub(super) fn read_secret<T>(
     field: &str,
     reference: &SecretReference,
     problems: &mut Vec<Problem>,
-    read: impl FnOnce(index::Entry<'_, SecretContent>, &mut Vec<Problem>) -> Result<T, String>,
+    read: impl FnOnce(index::Entry<'_, SecretContent>, &mut Vec<Problem>) -> Result<T, Expected>,
 ) -> Option<T> {
     let from = Referrer::new(AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
     let value = secret(index, from, reference).and_then(|secret| read(secret, problems));

@@ -13,7 +13,7 @@ use super::certificates::{self, secret};
 use super::grants::Referrer;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::{AI_GROUP, ForwardProxy, GatewayConfigSpec, SecretReference};
 use crate::snapshot::{Egress, Proxy, ProxyCredentials, ResourceName};
 
@@ -63,7 +63,7 @@ fn read_credentials(
     loaded: &Loaded,
     name: &str,
     problems: &mut Vec<Problem>,
-) -> Result<ProxyCredentials, String> {
+) -> Result<ProxyCredentials, Expected> {
     let from = Referrer::new(AI_GROUP, "GatewayConfig", loaded.name.namespace.as_str());
     let secret = secret(index, from, &SecretReference::local(name))?;
     let user = certificates::text(secret, "username", problems)?;

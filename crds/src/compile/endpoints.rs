@@ -13,7 +13,7 @@ use super::index::{Entry, Index};
 use super::tls::{self, CompiledTls, Target};
 use super::{pools, services};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, ProblemKind, excerpt};
 use crate::resources::{
     AI_GROUP, BackendEndpoint, BackendObjectReference, BackendSpec, BackendType, ENVOY_GROUP, GATEWAY_GROUP,
     HttpBackendRef, POOL_GROUP, TOLLGATE_GROUP,
@@ -105,7 +105,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         loaded: &Loaded,
         reference: &BackendObjectReference,
         problems: &mut Vec<Problem>,
-    ) -> Result<Upstream, String> {
+    ) -> Result<Upstream, Expected> {
         let BackendObjectReference { group, kind, name, namespace, port } = reference;
         let own_ns = loaded.name.namespace.as_str();
         let target = ResourceName::new(namespace.as_ref().map_or(own_ns, |namespace| namespace), name);
@@ -133,9 +133,9 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
                 }
                 Ok(upstream)
             }
-            _ => Err(format!(
+            _ => Err(ProblemKind::WrongKind.expecting(format!(
                 "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {TOLLGATE_GROUP}"
-            )),
+            ))),
         }
     }
 
@@ -146,7 +146,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         reference: &HttpBackendRef,
         target: &ResourceName,
         problems: &mut Vec<Problem>,
-    ) -> Result<Upstream, String> {
+    ) -> Result<Upstream, Expected> {
         let group = &*reference.group;
         let kind = &*reference.kind;
         let own_ns = loaded.name.namespace.as_str();
@@ -159,11 +159,11 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
             (POOL_GROUP, "InferencePool") => {
                 let pool = self.index.pools.find(target).ok_or_else(|| self.index.missing(kind, target))?;
                 pools::resolve(self.index, self, pool, problems)
-                    .ok_or_else(|| format!("a valid InferencePool (see the problems reported for {target})"))
+                    .ok_or_else(|| Expected::valid("InferencePool", target))
             }
-            _ => Err(format!(
+            _ => Err(ProblemKind::WrongKind.expecting(format!(
                 "a Service of the core group, a Backend of group {ENVOY_GROUP}, or an InferencePool of group {POOL_GROUP}"
-            )),
+            ))),
         }
     }
 
@@ -175,20 +175,21 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         target: &ResourceName,
         port: Option<u16>,
         referrer: &Loaded,
-    ) -> Result<Upstream, String> {
+    ) -> Result<Upstream, Expected> {
         match (group, kind) {
             ("", "Service") => self.resolve_service(target, port, referrer),
             (ENVOY_GROUP, "Backend") => self.resolve_backend(target),
-            _ => Err(format!("a Service of the core group, or a Backend of group {ENVOY_GROUP}")),
+            _ => Err(ProblemKind::WrongKind
+                .expecting(format!("a Service of the core group, or a Backend of group {ENVOY_GROUP}"))),
         }
     }
 
     /// Resolves a Backend and applies its BackendTLSPolicy. For a Backend, a policy's `sectionName` is a port number.
     /// If some endpoints use another port, the policy cannot be applied, and the Backend is not used.
-    pub(super) fn resolve_backend(&self, name: &ResourceName) -> Result<Upstream, String> {
+    pub(super) fn resolve_backend(&self, name: &ResourceName) -> Result<Upstream, Expected> {
         let upstream = match self.backends.get(name) {
             None => return Err(self.index.missing("Backend", name)),
-            Some(Err(())) => return Err(format!("a valid Backend (see the problems reported for {name})")),
+            Some(Err(())) => return Err(Expected::valid("Backend", name)),
             Some(Ok(upstream)) => upstream.clone(),
         };
         // The policies of one Backend are adjacent in the map, starting at this key.
@@ -203,7 +204,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
             {
                 return Err(format!(
                     "a BackendTLSPolicy that covers all endpoints of Backend {name} (sectionName {section} is not the port of every endpoint)"
-                ));
+                ).into());
             }
             policy_tls = Some(tls);
         }
@@ -216,7 +217,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         name: &ResourceName,
         port: Option<u16>,
         referrer: &Loaded,
-    ) -> Result<Upstream, String> {
+    ) -> Result<Upstream, Expected> {
         let port = port.ok_or("a port in the reference to a Service")?;
         // `section` is the `sectionName` by which a policy refers to this port.
         let (upstream, section) = services::resolve(self.index, name, port, referrer)?;
@@ -234,17 +235,19 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         name: &ResourceName,
         policy_tls: Option<&CompiledTls>,
         upstream: Upstream,
-    ) -> Result<Upstream, String> {
+    ) -> Result<Upstream, Expected> {
         if self.index.without_tls.contains(&(kind.to_owned(), name.clone())) {
-            return Err(format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)"));
+            return Err(
+                format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)").into()
+            );
         }
 
         match policy_tls {
             None => Ok(upstream),
             Some(Ok(tls)) => Ok(Upstream { tls: Some(tls.clone()), ..upstream }),
-            Some(Err(())) => Err(format!(
-                "a valid BackendTLSPolicy for {kind} {name} (see the problems reported for its policy)"
-            )),
+            Some(Err(())) => {
+                Err(Expected::valid(&format!("BackendTLSPolicy for {kind} {name}"), "its policy"))
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Checks cross-namespace references. The target namespace must allow them with a Gateway API ReferenceGrant.
 
 use super::index::Index;
+use crate::problem::{Expected, ProblemKind};
 use crate::resources::ReferenceGrantSpec;
 use crate::snapshot::ResourceName;
 
@@ -26,7 +27,7 @@ pub(super) fn check(
     target_group: &str,
     target_kind: &str,
     target: &ResourceName,
-) -> Result<(), String> {
+) -> Result<(), Expected> {
     let Referrer { group, kind, namespace } = from;
     let allows = |ReferenceGrantSpec { from: sources, to: targets }: &ReferenceGrantSpec| {
         let allows_source = sources.iter().any(|source| {
@@ -44,8 +45,8 @@ pub(super) fn check(
     if namespace == target.namespace || grants.any(|grant| allows(grant.spec)) {
         return Ok(());
     }
-    Err(format!(
+    Err(ProblemKind::MissingGrant.expecting(format!(
         "a ReferenceGrant in namespace {} that allows a reference from {kind} in namespace {namespace} to {target_kind} {}",
         target.namespace, target.name
-    ))
+    )))
 }

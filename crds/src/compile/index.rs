@@ -13,7 +13,7 @@ use imbl::OrdMap;
 
 use super::settings::CompileSettings;
 use crate::load::Loaded;
-use crate::problem::{NOT_FOUND, Problem, SEE_OTHER_PROBLEMS};
+use crate::problem::{Expected, Problem};
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
     BackendTlsPolicySpec, BackendTrafficPolicySpec, BillMappingSpec, BillingAccountSpec, CapacitySpec,
@@ -205,17 +205,17 @@ impl<'a> Index<'a> {
     }
 
     /// Finds a Secret. An error is the `expected` text for the reference.
-    pub(super) fn secret(&self, name: &ResourceName) -> Result<Entry<'a, SecretContent>, String> {
+    pub(super) fn secret(&self, name: &ResourceName) -> Result<Entry<'a, SecretContent>, Expected> {
         self.record_lookup("Secret", name);
         match self.secrets.and_then(|secrets| secrets.get(name)) {
             Some(loaded) if let Resource::Secret(spec) = &loaded.resource => Ok(Entry { loaded, spec }),
-            Some(_) => Err(expected_valid("Secret", name)),
+            Some(_) => Err(Expected::valid("Secret", name)),
             None => Err(self.missing("Secret", name)),
         }
     }
 
     /// Finds a ConfigMap. An error is the `expected` text for the reference.
-    pub(super) fn config_map(&self, name: &ResourceName) -> Result<Entry<'a, ConfigMapContent>, String> {
+    pub(super) fn config_map(&self, name: &ResourceName) -> Result<Entry<'a, ConfigMapContent>, Expected> {
         self.record_lookup("ConfigMap", name);
         self.config_maps.find(name).ok_or_else(|| self.missing("ConfigMap", name))
     }
@@ -294,9 +294,9 @@ impl<'a> Index<'a> {
     }
 
     /// The `expected` text for a reference to a resource that is missing or was rejected.
-    pub(super) fn missing(&self, kind: &str, name: &ResourceName) -> String {
+    pub(super) fn missing(&self, kind: &str, name: &ResourceName) -> Expected {
         if self.rejected.contains(&(kind, name)) {
-            expected_valid(kind, name)
+            Expected::valid(kind, name)
         } else {
             // A well-known backend such as `openai` is created automatically once its API key is set, so the text says
             // how.
@@ -306,7 +306,7 @@ impl<'a> Index<'a> {
                 Some((_, variable)) => format!("; set {variable} in the node's environment to create it"),
                 None => String::new(),
             };
-            format!("an existing {kind} ({name} {NOT_FOUND}{hint})")
+            Expected::existing(kind, name, &hint)
         }
     }
 
@@ -351,10 +351,6 @@ fn whole_namespace(namespace: &str) -> (String, ResourceName) {
 /// The problem of a resource whose name is taken.
 pub(super) fn duplicate(loaded: &Loaded) -> Problem {
     loaded.problem("metadata.name", loaded.name.to_string(), loaded.expected_unique_name())
-}
-
-fn expected_valid(kind: &str, name: &ResourceName) -> String {
-    format!("a valid {kind} ({SEE_OTHER_PROBLEMS} {name})")
 }
 
 /// The label that Kubernetes sets to the name of each namespace.

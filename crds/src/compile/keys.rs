@@ -5,7 +5,7 @@ use http::HeaderValue;
 
 use super::certificates;
 use super::index::Entry;
-use crate::problem::{Problem, report_once};
+use crate::problem::{Expected, Problem, report_once};
 use crate::resources::SecretContent;
 use crate::snapshot::{ApiKey, Sensitive};
 
@@ -18,7 +18,7 @@ const EXTRA_KEY_PREFIX: &str = "apiKey-";
 pub(super) fn read(
     secret: Entry<'_, SecretContent>,
     problems: &mut Vec<Problem>,
-) -> Result<Vec<ApiKey>, String> {
+) -> Result<Vec<ApiKey>, Expected> {
     let names = numbered_names(secret, problems);
     let mut keys: Vec<ApiKey> = Vec::with_capacity(names.len());
     for (number, name) in names {

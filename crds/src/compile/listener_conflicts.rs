@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use super::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
+use crate::problem::{PortConflict, ProblemKind};
 use crate::snapshot::{HostPattern, Listener, ListenerAddress, Protocol, ResourceName};
 
 /// The ports that the Helm chart's Service sends to the node's listen address by default.
@@ -36,10 +37,12 @@ impl PortClaims {
         problems: &mut Vec<Problem>,
     ) -> bool {
         let Listener { port, protocol, hostname, name, .. } = listener;
+        let conflict = |cause| ProblemKind::PortConflict(name.clone(), cause);
         if uses_reserved_port(index, loaded, listener) {
             let expected = format!(
                 "a port that the nodes do not use for their admin API, cluster traffic or other Gateways' Services in listener {name}"
             );
+            let expected = conflict(PortConflict::Reserved).expecting(expected);
             problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
             return false;
         }
@@ -50,7 +53,7 @@ impl PortClaims {
             problems.push(loaded.problem(
                 "spec.listeners",
                 format!("{protocol} of listener {name}"),
-                expected,
+                conflict(PortConflict::Protocol).expecting(expected),
             ));
             return false;
         }
@@ -59,6 +62,7 @@ impl PortClaims {
             let expected = format!(
                 "another port or hostname because an earlier listener{owner} {reason} listener {name}"
             );
+            let expected = conflict(PortConflict::Hostname(other.to_string())).expecting(expected);
             problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
             return false;
         }

@@ -6,7 +6,7 @@
 use super::endpoints::{H2C, Upstream, UpstreamResolver};
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{FieldError, Problem, ProblemKind, excerpt};
 use crate::resources::{EndpointPickerRef, FailureMode, InferencePoolSpec, PodSelector, PortNumber};
 use crate::snapshot::{Endpoint, LoadBalancing, Locality, Picker, PickerFailureMode, ResourceName};
 
@@ -72,7 +72,11 @@ fn picker(
     let EndpointPickerRef { group, kind, name, port, failure_mode } = reference;
     if (&**group, &**kind) != ("", "Service") {
         let value = format!("{} of {:?}", &**kind, &**group);
-        return Err(FieldError::new(".kind", value, "a Service of the core group"));
+        return Err(FieldError::new(
+            ".kind",
+            value,
+            ProblemKind::WrongKind.expecting("a Service of the core group"),
+        ));
     }
     let service = ResourceName::new(&*pool.name.namespace, &**name);
     let port = port.as_ref().map(|PortNumber { number }| *number);

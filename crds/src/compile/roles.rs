@@ -11,7 +11,7 @@ use http::Uri;
 use super::index::{Entry, Index};
 use super::key_values;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, ProblemKind, excerpt};
 use crate::resources::{AdminTokenSpec, ClaimNames, GatewayDuration, NameText, RoleRuleSpec, SignInSpec};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{AdminToken, AdminTokenTable, Grant, Role, RoleRule, SignIn};
@@ -162,10 +162,11 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
             not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
         };
         if let Err(owner) = table.add(digest, token) {
+            let expected = format!("a unique token (it already belongs to {owner})");
             problems.push(loaded.problem(
                 "spec",
                 "",
-                format!("a unique token (it already belongs to {owner})"),
+                ProblemKind::TakenBy(owner.to_string()).expecting(expected),
             ));
         }
     }

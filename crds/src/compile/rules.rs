@@ -19,7 +19,7 @@ use super::security::AccessPolicies;
 use super::traffic_policies::TrafficPolicies;
 use super::{costs, edits, timeouts};
 use crate::load::Loaded;
-use crate::problem::{Problem, SEE_OTHER_PROBLEMS, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::{
     AI_GROUP, AiGatewayRouteSpec, BackendRef, GatewayDuration, HeaderMatchType, HttpHeaderMatch, POOL_GROUP,
     RouteMatch, RouteRule, Timeouts,
@@ -308,7 +308,7 @@ fn find_backend<'i>(
     context: &Context<'_, 'i>,
     route: &Loaded,
     reference: &BackendRef,
-) -> Result<&'i UsableBackend, String> {
+) -> Result<&'i UsableBackend, Expected> {
     let target = backends::target(route, reference);
     // The schema allows only `InferencePool` as an explicit kind.
     let (target_group, target_kind, exists) = match reference.kind {
@@ -322,7 +322,7 @@ fn find_backend<'i>(
         return Err(context.index.missing(target_kind, &target));
     }
     let usable = context.backends.get(&backends::backend_name(route, reference));
-    usable.ok_or_else(|| format!("a valid {target_kind} ({SEE_OTHER_PROBLEMS} {target})"))
+    usable.ok_or_else(|| Expected::valid(target_kind, &target))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use super::endpoints::{H2C, Upstream};
 use super::index::Index;
 use crate::load::Loaded;
+use crate::problem::Expected;
 use crate::resources::ServicePort;
 use crate::snapshot::{Endpoint, ResourceName};
 
@@ -14,14 +15,14 @@ pub(super) fn resolve(
     name: &ResourceName,
     port: u16,
     referrer: &Loaded,
-) -> Result<(Upstream, String), String> {
+) -> Result<(Upstream, String), Expected> {
     let upstream = |endpoints: Vec<Endpoint>, h2: bool| Upstream { endpoints, h2, ..Upstream::default() };
     let by_dns_name = |host: String, h2| upstream(vec![Endpoint::Host { host, port }], h2);
     let host = format!("{}.{}.svc", name.name, name.namespace);
     let Some((spec, slices)) = index.service(name) else {
         // In a cluster whose Services are visible, an unknown one is a mistake. Elsewhere it is left to DNS.
         if referrer.is_from_api_server() && index.can_list_services() {
-            return Err(format!("an existing Service ({name} was not found)"));
+            return Err(Expected::existing("Service", name, ""));
         }
         return Ok((by_dns_name(host, false), port.to_string()));
     };
@@ -32,7 +33,9 @@ pub(super) fn resolve(
         spec.ports.iter().find(|candidate| candidate.port == port)
     else {
         let ports: Vec<String> = spec.ports.iter().map(|candidate| candidate.port.to_string()).collect();
-        return Err(format!("a port of Service {name} (its ports are {}, not {port})", ports.join(", ")));
+        return Err(
+            format!("a port of Service {name} (its ports are {}, not {port})", ports.join(", ")).into()
+        );
     };
     let h2 = app_protocol.as_deref().is_some_and(|protocol| H2C.contains(&protocol));
     let section_name = if section.is_empty() { port.to_string() } else { section.clone() };

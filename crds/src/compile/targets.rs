@@ -2,6 +2,7 @@
 
 use super::index::{Entries, Index};
 use crate::load::Loaded;
+use crate::problem::Expected;
 use crate::resources::{
     AI_GROUP, GATEWAY_GROUP, Group, KindName, LabelSelector, ObjectName, PolicyTarget, TargetSelector,
 };
@@ -25,7 +26,7 @@ pub(super) enum Target {
 }
 
 /// The invalid field of a target reference, such as `.name`, and what was expected.
-pub(super) type TargetError = (&'static str, String);
+pub(super) type TargetError = (&'static str, Expected);
 
 impl Target {
     /// Converts a reference without checking it. Any kind other than Gateway is taken as a route.
@@ -51,7 +52,7 @@ impl Target {
                 let expected = format!(
                     "a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"
                 );
-                return Err((".kind", expected));
+                return Err((".kind", expected.into()));
             }
         };
         if exists { Ok(target) } else { Err((".name", index.missing(&reference.kind, name))) }

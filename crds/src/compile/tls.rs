@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, btree_map};
 use super::certificates;
 use super::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, ProblemKind, excerpt};
 use crate::resources::{
     AltName, BackendTls, BackendTlsPolicySpec, ENVOY_GROUP, LocalReference, Validation,
     WellKnownCaCertificates,
@@ -40,7 +40,9 @@ pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeM
                 (ENVOY_GROUP, "Backend") => "Backend",
                 ("", "Service") => "Service",
                 (group, kind) => {
-                    let expected = format!("a Backend of group {ENVOY_GROUP} or a Service of the core group");
+                    let expected = ProblemKind::WrongKind.expecting(format!(
+                        "a Backend of group {ENVOY_GROUP} or a Service of the core group"
+                    ));
                     problems.push(loaded.problem(&field, excerpt(&format!("{kind} of {group:?}")), expected));
                     continue;
                 }
@@ -50,7 +52,7 @@ pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeM
             if let btree_map::Entry::Vacant(vacant) = by_target.entry(key) {
                 vacant.insert(outcome.clone());
             } else {
-                let expected = "a target without another BackendTLSPolicy (the older policy applies)";
+                let expected = Expected::without_another("BackendTLSPolicy");
                 problems.push(loaded.problem(&field, excerpt(&target.name), expected));
             }
         }
@@ -214,7 +216,7 @@ fn ca_certificates(
     namespace: &str,
     reference: &LocalReference,
     problems: &mut Vec<Problem>,
-) -> Result<String, String> {
+) -> Result<String, Expected> {
     let LocalReference { group, kind, name } = reference;
     let name = ResourceName::new(namespace, &**name);
     // `loaded` is the ConfigMap or Secret, and `field` is the key's path in it. Invalid content is reported there, and

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::Loaded;
-use crate::problem::{Problem, RESTRICTS_NOTHING};
+use crate::problem::{Problem, ProblemKind};
 use crate::schema::push_key;
 
 /// Returns the paths of the blank fields in an object's `match` and `limitedTo`.
@@ -26,7 +26,8 @@ pub(super) fn fields(object: &Value) -> Vec<String> {
 
 /// Returns the warnings for these fields.
 pub(super) fn warnings(loaded: &Loaded, fields: &[String]) -> Vec<Problem> {
-    let expected = || format!("a value, or no such field {RESTRICTS_NOTHING}");
+    let expected =
+        || ProblemKind::BlankField.expecting("a value, or no such field (a blank field restricts nothing)");
     fields.iter().map(|field| loaded.ignored(field, expected())).collect()
 }
 

@@ -37,7 +37,7 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
-use crate::problem::{MATCHES_NOTHING, Problem, Severity, SourceLocation, excerpt};
+use crate::problem::{Expected, Problem, ProblemKind, Severity, SourceLocation, excerpt};
 use crate::providers::Provider;
 use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::schema::parse_unix_seconds;
@@ -188,6 +188,7 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
         field: error.field,
         value: error.value,
         expected: error.expected,
+        kind: ProblemKind::Other,
         severity: Severity::Rejected,
         location: Some(SourceLocation { file: source.file.clone(), line: error.line }),
     };
@@ -390,7 +391,8 @@ impl Loaded {
     /// Creates an error for a field of this resource. An empty `field` means the whole resource. `value` is the
     /// offending value, or empty, and is redacted if it comes from a variable or is secret. `expected` completes the
     /// message, as in "expected an existing Secret".
-    pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
+    pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<Expected>) -> Problem {
+        let Expected { text: expected, kind } = expected.into();
         let (line, hidden) = match self.details.get() {
             Some(details) => details.lines.find(field),
             None => self.parse_details().lines.find(field),
@@ -401,7 +403,8 @@ impl Loaded {
             resource: format!("{} {}", self.kind, self.name),
             field: field.to_owned(),
             value: if hidden && !value.is_empty() { "[redacted]".to_owned() } else { value },
-            expected: expected.into(),
+            expected,
+            kind,
             severity: Severity::Rejected,
             location: Some(SourceLocation { file: self.source.file.clone(), line }),
         }
@@ -410,12 +413,14 @@ impl Loaded {
     /// Creates the warning for a name that matches nothing. `what` is what it should match, such as `an existing
     /// Consumer`. It is no error, because that may be created later.
     pub(crate) fn unmatched(&self, field: &str, pattern: &str, what: &str) -> Problem {
-        let problem = self.problem(field, excerpt(pattern), format!("{what} {MATCHES_NOTHING}"));
+        let expected =
+            ProblemKind::MatchesNothing.expecting(format!("{what} (this pattern matches nothing)"));
+        let problem = self.problem(field, excerpt(pattern), expected);
         Problem { severity: Severity::Ignored, ..problem }
     }
 
     /// Creates a warning for a field that is valid but has no effect in Tollgate.
-    pub fn ignored(&self, field: &str, expected: impl Into<String>) -> Problem {
+    pub fn ignored(&self, field: &str, expected: impl Into<Expected>) -> Problem {
         Problem { severity: Severity::Ignored, ..self.problem(field, "", expected) }
     }
 }

@@ -20,7 +20,7 @@ use super::shorthand;
 use super::source::ListItem;
 use super::unexpanded;
 use super::{Details, Loaded, ResourceName, ResourceSource};
-use crate::problem::{Problem, Severity, SourceLocation, excerpt};
+use crate::problem::{Problem, ProblemKind, Severity, SourceLocation, excerpt};
 use crate::resources::{
     Definition, Kind, Metadata, RejectedPolicy, Resource, definitions, kinds, metadata_schema,
     unsupported_kind_message,
@@ -469,6 +469,7 @@ impl<'a> Origin<'a> {
             field: field.to_owned(),
             value: if hidden && !value.is_empty() { "[redacted]".to_owned() } else { value },
             expected: expected.to_owned(),
+            kind: ProblemKind::Other,
             severity: Severity::Rejected,
             location: Some(SourceLocation { file: self.source.file.clone(), line }),
         }

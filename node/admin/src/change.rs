@@ -57,6 +57,8 @@ pub(super) type Form<'a> = dyn Fn(&ResourceMap, &Snapshot) -> Result<FormChange,
 pub(super) struct FormChange {
     pub(super) sources: Vec<ResourceSource>,
     pub(super) deleted: Vec<ResourceKey>,
+    /// Selects the warnings to leave out.
+    pub(super) is_expected: fn(&Problem) -> bool,
 }
 
 /// Computes the resources to apply from the stored resources and the compiled configuration.
@@ -251,8 +253,12 @@ fn plan(
         }
         ChangeRequest::Edit(edit) => apply(Manifests::Written(edit(resources, &config.snapshot)?).load()?),
         ChangeRequest::Form(form) => {
-            let FormChange { sources, deleted } = form(resources, &config.snapshot)?;
-            apply(ApplyRequest { deleted, ..load_sources(&sources) })
+            let FormChange { sources, deleted, is_expected } = form(resources, &config.snapshot)?;
+            let mut edits = apply(ApplyRequest { deleted, ..load_sources(&sources) });
+            if let Ok(edits) = &mut edits {
+                edits.warnings.retain(|warning| !is_expected(warning));
+            }
+            edits
         }
     };
     let mut edits = edits.map_err(|problems| rejected(&problems))?;

@@ -35,12 +35,25 @@ pub(super) struct Written {
     pub(super) delete: Vec<ResourceKey>,
 }
 
+type Form<'a> = dyn Fn(&ResourceMap, &Snapshot) -> Result<Written, ApiError> + Sync + 'a;
+
 /// Stores what `form` writes, or previews it if the query has `dry-run`. `form` runs again after a conflict.
 pub(super) async fn submit(
     admin: &Admin,
     query: Option<&str>,
     operator: &str,
-    form: &(dyn Fn(&ResourceMap, &Snapshot) -> Result<Written, ApiError> + Sync),
+    form: &Form<'_>,
+) -> JsonResult<FormResult> {
+    submit_expecting(admin, query, operator, form, |_| false).await
+}
+
+/// Like `submit`, but leaves out the warnings that `is_expected` accepts.
+pub(super) async fn submit_expecting(
+    admin: &Admin,
+    query: Option<&str>,
+    operator: &str,
+    form: &Form<'_>,
+    is_expected: fn(&Problem) -> bool,
 ) -> JsonResult<FormResult> {
     let options = only(query, "dry-run", parse_dry_run).map_err(ApiError::bad_request)?;
     let options = options.unwrap_or(ChangeOptions::DEFAULT);
@@ -55,7 +68,7 @@ pub(super) async fn submit(
         let sources = apply.into_iter().map(|object| source_of(object, resources));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
         *manifest.lock().unwrap_or_else(PoisonError::into_inner) = manifest_of(&sources);
-        Ok(FormChange { sources, deleted: delete })
+        Ok(FormChange { sources, deleted: delete, is_expected })
     };
     let result = change(admin, &ChangeRequest::Form(&plan), options, operator).await;
     let Json(mut change) =

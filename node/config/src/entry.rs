@@ -14,7 +14,7 @@ use tollgate_cluster::identity::secret::{DecryptError, Purpose};
 use tollgate_cluster::keyring::Keyring;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
-use tollgate_crds::{Audience, Loaded, Problem, ResourceSource, Severity};
+use tollgate_crds::{Audience, Loaded, Problem, ProblemKind, ResourceSource, Severity};
 
 /// Version of the entry format. Increment it when older releases could not read new entries.
 const FORMAT: u32 = 1;
@@ -318,7 +318,15 @@ pub fn name_of(key: &ResourceKey) -> String {
 pub(super) fn rejection(resource: String, expected: String) -> Problem {
     let field = String::new();
     let value = String::new();
-    Problem { resource, field, value, expected, severity: Severity::Rejected, location: None }
+    Problem {
+        resource,
+        field,
+        value,
+        expected,
+        kind: ProblemKind::Other,
+        severity: Severity::Rejected,
+        location: None,
+    }
 }
 
 impl fmt::Display for Source {

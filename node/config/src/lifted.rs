@@ -5,7 +5,7 @@
 //! become errors, so that the last valid version stays active.
 
 use serde_json::Value;
-use tollgate_crds::{Loaded, Problem, Severity};
+use tollgate_crds::{Loaded, Problem, ProblemKind, Severity};
 
 /// Returns an error for each of the `warnings` about `edited` that lifts a restriction of `earlier`.
 pub(super) fn errors<'p>(
@@ -20,13 +20,14 @@ pub(super) fn errors<'p>(
 }
 
 fn lifts_restriction(earlier: &Loaded, edited: &Loaded, warning: &Problem) -> bool {
-    if warning.is_blank_field() {
+    if warning.kind == ProblemKind::BlankField {
         return !value_at(earlier, &warning.field).is_null();
     }
     // Compare the whole condition: for a warning about `spec.match.team[1]`, that is `spec.match.team`.
     let Some(condition) = warning.field.strip_prefix("spec.match.") else { return false };
     let field = format!("spec.match.{}", condition.split(['.', '[']).next().unwrap_or_default());
-    warning.is_unmatched_name() && !includes(&value_at(edited, &field), &value_at(earlier, &field))
+    warning.kind == ProblemKind::MatchesNothing
+        && !includes(&value_at(edited, &field), &value_at(earlier, &field))
 }
 
 /// Whether the condition `new` matches all that `old` did. A name that is added to a list takes nothing away.

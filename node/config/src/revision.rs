@@ -12,8 +12,8 @@ use std::sync::{Arc, LazyLock};
 
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{
-    Compilation, CompileSettings, CompiledBudget, Loaded, Problem, ReferenceSet, Replacement, Severity,
-    Snapshot,
+    Compilation, CompileSettings, CompiledBudget, Loaded, Problem, ProblemKind, ReferenceSet, Replacement,
+    Severity, Snapshot,
 };
 use tollgate_ratelimit::quota_state::limits::MAX_BUDGETS;
 
@@ -183,7 +183,7 @@ impl<'h> Draft<'h> {
         harmful.extend(lifted_restrictions(&self.selected, &self.attempt_problems));
         // Drop the warnings that have become errors, so that each is reported once.
         self.problems.retain(|problem| {
-            let is_now_error = problem.is_blank_field()
+            let is_now_error = problem.kind == ProblemKind::BlankField
                 && harmful.contains(&Problem { severity: Severity::Rejected, ..problem.clone() });
             !is_now_error
         });
@@ -375,7 +375,7 @@ fn takeovers(
 /// Returns an error for each edit that probably lifts a restriction by mistake: see [`lifted`].
 fn lifted_restrictions(selected: &[SelectedVersion<'_>], found: &[Problem]) -> Vec<Problem> {
     let mut unmatched = HashMap::<&str, Vec<&Problem>>::new();
-    for problem in found.iter().filter(|problem| problem.is_unmatched_name()) {
+    for problem in found.iter().filter(|problem| problem.kind == ProblemKind::MatchesNothing) {
         unmatched.entry(&problem.resource).or_default().push(problem);
     }
     let mut errors = Vec::new();
@@ -389,17 +389,15 @@ fn lifted_restrictions(selected: &[SelectedVersion<'_>], found: &[Problem]) -> V
 
 /// Whether `problem` says that a resource of another namespace was rejected because it conflicts with `owner`.
 fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
-    // `problem.resource` is the loser, as `Kind namespace/name`. The winner has no field of its own, so it is searched
-    // for in the text of `problem.expected`, as a word that starts with `namespace/name`.
+    // `problem.resource` is the loser, as `Kind namespace/name`.
     let (kind, name) = problem.resource.split_once(' ').unwrap_or_default();
-    let is_owner = |word: &str| word.split('/').take(2).eq([&*owner.name.namespace, &*owner.name.name]);
-    // In another layer, the problem would be about a reference to `owner`, and not a conflict with it.
+    // A resource of another layer can have the same name.
     let is_same_layer = layer_of(kind) == layer_of(owner.kind);
     let is_other_namespace = name.split('/').next() != Some(&owner.name.namespace);
     problem.severity == Severity::Rejected
         && is_same_layer
         && is_other_namespace
-        && problem.expected.split([' ', ')']).any(is_owner)
+        && problem.kind.winner() == Some(&owner.name.to_string())
 }
 
 /// Number of dependency layers; see [`layer_of`]. Referenced resources fall back first, because that may make their

@@ -42,10 +42,11 @@ pub(super) fn import(
         tollgate_crds::parse("out.yaml", &format!("{}{gateway}", output.manifests), &variable);
     let (snapshot, more) = tollgate_crds::compile(&loaded);
     // LiteLLM lets a key name models that its configuration lacks.
-    let is_unserved_model =
-        |one: &tollgate_crds::Problem| one.is_unmatched_name() && one.field.contains(".models[");
+    let is_unserved_model = |one: &tollgate_crds::Problem| {
+        one.kind == tollgate_crds::ProblemKind::MatchesNothing && one.field.contains(".models[")
+    };
     // A team without keys is imported too, for the keys that are created later.
-    let is_empty_team = |one: &tollgate_crds::Problem| one.expected.contains(tollgate_crds::BINDS_NOBODY);
+    let is_empty_team = |one: &tollgate_crds::Problem| one.kind == tollgate_crds::ProblemKind::BindsNobody;
     problems.extend(more.into_iter().filter(|one| !is_unserved_model(one) && !is_empty_team(one)));
     assert!(problems.is_empty(), "{problems:#?}\n{}\n{}", files[0].1, output.manifests);
     Ok(Imported { manifests: output.manifests, report: output.report, loaded, snapshot })

@@ -8,7 +8,7 @@
 
 use serde_json::{Value, json};
 use tollgate_config::entry::name_of;
-use tollgate_crds::{Problem, ResourceName};
+use tollgate_crds::{PortConflict, Problem, ProblemKind, ResourceName};
 
 use super::object::Object;
 use super::ownership::Ownership;
@@ -235,10 +235,12 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
 
 /// The Conflicted condition of a listener. `problems` are those that are not about references.
 fn conflicted(problems: &[&Problem]) -> Condition {
-    // These prefixes must match the messages of `tollgate_crds::compile`.
-    let expects = |prefix: &str| problems.iter().any(|problem| problem.expected.starts_with(prefix));
-    let has_protocol_conflict = expects("the protocol ");
-    let is_conflicted = has_protocol_conflict || expects("another port or hostname ");
+    let kinds = || problems.iter().map(|problem| &problem.kind);
+    let has_protocol_conflict =
+        kinds().any(|kind| matches!(kind, ProblemKind::PortConflict(_, PortConflict::Protocol)));
+    let has_hostname_conflict =
+        kinds().any(|kind| matches!(kind, ProblemKind::PortConflict(_, PortConflict::Hostname(_))));
+    let is_conflicted = has_protocol_conflict || has_hostname_conflict;
     let reason = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
     let message = join_messages(if is_conflicted { problems } else { &[] }, "no port or hostname conflicts");
     Condition::new("Conflicted", is_conflicted, (reason, "NoConflicts"), message)
@@ -249,11 +251,11 @@ fn unresolved_reason(references: &[&Problem], ca_problem: Option<&Problem>) -> &
     if references.iter().any(|problem| problem.field.contains(".kinds")) {
         return "InvalidRouteKinds";
     }
-    if references.iter().any(|problem| problem.expected.contains("ReferenceGrant")) {
+    if references.iter().any(|problem| problem.kind == ProblemKind::MissingGrant) {
         return "RefNotPermitted";
     }
     match ca_problem {
-        Some(problem) if problem.expected.contains("of the core group") => "InvalidCACertificateKind",
+        Some(problem) if problem.kind == ProblemKind::WrongKind => "InvalidCACertificateKind",
         Some(_) => "InvalidCACertificateRef",
         None => "InvalidCertificateRef",
     }
@@ -286,13 +288,9 @@ fn concerns_listener(problem: &Problem, index: usize, listener: &Value, frontend
             && listener["tls"]["frontendValidation"].is_null()
             && settings.starts_with(&used_settings);
     }
-    let name = listener["name"].as_str().unwrap_or_default();
-    let by_name = || {
-        let listener = format!("listener {name}");
-        problem.value.ends_with(&listener) || problem.expected.ends_with(&listener)
-    };
+
     problem.field.starts_with(&format!("spec.listeners[{index}]"))
-        || (problem.field == "spec.listeners" && by_name())
+        || matches!(&problem.kind, ProblemKind::PortConflict(name, _) if listener["name"] == *name)
 }
 
 /// Counts the routes attached to a listener. A served listener has its count from compilation. For any other, this
@@ -319,7 +317,7 @@ fn attached_routes(
         let is_rejected = |index: usize| {
             let field = format!("spec.parentRefs[{index}]");
             let is_ignored =
-                |problem: &Problem| only_unresolved && problem.expected.contains("listener that is served");
+                |problem: &Problem| only_unresolved && problem.kind == ProblemKind::NoServedListener;
             view.compile_problems
                 .iter()
                 .any(|problem| problem.resource == name && problem.field == field && !is_ignored(problem))

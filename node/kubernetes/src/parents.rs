@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tollgate_config::entry::name_of;
-use tollgate_crds::Problem;
+use tollgate_crds::{Problem, ProblemKind};
 
 use super::object::Object;
 use super::ownership::Ownership;
@@ -58,9 +58,9 @@ pub(super) fn route_status(
 
 /// The Gateway API reason for which a parent rejects a route.
 fn rejection_reason(problem: &Problem) -> &'static str {
-    if problem.expected.contains("allowedRoutes") {
+    if problem.kind == ProblemKind::NotAllowedByListeners {
         "NotAllowedByListeners"
-    } else if problem.expected.contains("hostname") {
+    } else if problem.kind == ProblemKind::NoMatchingHostname {
         "NoMatchingListenerHostname"
     } else {
         "NoMatchingParent"
@@ -71,8 +71,8 @@ fn rejection_reason(problem: &Problem) -> &'static str {
 fn resolved_refs(references: &[&Problem]) -> Condition {
     let cause = references.first().copied();
     let reason = match cause {
-        Some(problem) if problem.expected.contains("ReferenceGrant") => "RefNotPermitted",
-        Some(problem) if problem.expected.contains("of the core group") => "InvalidKind",
+        Some(problem) if problem.kind == ProblemKind::MissingGrant => "RefNotPermitted",
+        Some(problem) if problem.kind == ProblemKind::WrongKind => "InvalidKind",
         Some(_) | None => "BackendNotFound",
     };
     condition("ResolvedRefs", cause, reason)

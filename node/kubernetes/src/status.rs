@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::{ResourceMap, name_of};
-use tollgate_crds::{Listener, Problem, Severity};
+use tollgate_crds::{Listener, Problem, ProblemKind, Severity};
 
 use super::addresses::Exposure;
 use super::gateway;
@@ -303,7 +303,7 @@ impl Validation<'_> {
     fn accepted_or_not(&self) -> Condition {
         let type_name = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
         let lacks_grant = |problem: &&Problem| {
-            problem.resource.starts_with("QuotaPolicy ") && problem.expected.contains("ReferenceGrant")
+            problem.resource.starts_with("QuotaPolicy ") && problem.kind == ProblemKind::MissingGrant
         };
         let failure =
             if self.rejected.iter().any(lacks_grant) { "RefNotPermitted" } else { "ReconciliationFailed" };
@@ -371,7 +371,7 @@ fn policy_status(
 /// Accepted and ResolvedRefs. A BackendTLSPolicy has reasons of its own, and is accepted if one of its CAs is valid.
 fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition; 2] {
     let rejected = &validation.rejected;
-    let is_conflict = |problem: &Problem| problem.expected.contains("the older policy applies");
+    let is_conflict = |problem: &Problem| problem.kind == ProblemKind::OlderPolicyApplies;
     let has_conflict = rejected.iter().any(|problem| is_conflict(problem));
     let unresolved = rejected.iter().find(|problem| problem.field.contains("Ref") && !is_conflict(problem));
     let mut accepted =

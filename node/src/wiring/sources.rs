@@ -4,7 +4,7 @@ use std::error::Error;
 use std::net::SocketAddr;
 
 use tollgate_config::{self as config, Config, ConfigSources, environment};
-use tollgate_crds::Problem;
+use tollgate_crds::{Problem, ProblemKind};
 use tollgate_kubernetes::{self as kubernetes};
 use tollgate_runtime::tasks::Spawner;
 use tollgate_telemetry::metrics::Metrics;
@@ -75,8 +75,8 @@ pub(super) fn require_usable_config(settings: &Run, config: &Config) -> Result<(
     // These warnings do not explain why nothing is served.
     let is_advice = |problem: &Problem| {
         problem.resource.starts_with(config::NODE_FILES)
-            || problem.is_unmatched_name()
-            || problem.is_blank_field()
+            || problem.kind == ProblemKind::MatchesNothing
+            || problem.kind == ProblemKind::BlankField
     };
     if is_empty && !config.problems.iter().all(is_advice) {
         let files: Vec<String> = settings.files().iter().map(|path| path.display().to_string()).collect();

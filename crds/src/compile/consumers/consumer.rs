@@ -16,7 +16,7 @@ use crate::compile::index::{Entry, Index};
 use crate::compile::quota::{budgets, covers};
 use crate::compile::{key_values, networks, tenants};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, ProblemKind, excerpt};
 use crate::resources::{ApiKey, CertificateSubject, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
@@ -196,6 +196,7 @@ impl Prepared {
         for PreparedKey { position, digest, record } in self.keys {
             if let Err(DuplicateCredential { owner }) = table.add_key(digest, record) {
                 let expected = format!("a unique key (this key already belongs to {owner})");
+                let expected = ProblemKind::TakenBy(resource_of(&owner)).expecting(expected);
                 problems.push(loaded.problem(
                     &format!("spec.apiKeys[{position}]"),
                     excerpt(&spec.api_keys[position].name),
@@ -209,6 +210,7 @@ impl Prepared {
             && let Err(DuplicateCredential { owner }) = table.add_subject(&issuer, &name, &self.consumer)
         {
             let expected = format!("a unique name (this certificate already belongs to {owner})");
+            let expected = ProblemKind::TakenBy(resource_of(&owner)).expecting(expected);
             problems.push(loaded.problem("spec.certificate.name", excerpt(&name), expected));
             taken.push(Credential::Subject(Box::new(Subject { issuer, name })));
         }
@@ -221,6 +223,7 @@ impl Prepared {
         }
         if let Err(DuplicateCredential { owner }) = table.add_subject(issuer, subject, &self.consumer) {
             let expected = format!("a unique subject (this subject already belongs to {owner})");
+            let expected = ProblemKind::TakenBy(resource_of(&owner)).expecting(expected);
             problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
             taken.push(Credential::Subject(Box::new(Subject {
                 issuer: issuer.clone(),
@@ -336,4 +339,9 @@ pub(super) fn add_concurrency_limit(
 /// rolling window refills the bucket over time, which recovers those slots.
 pub(in crate::compile) fn concurrency_window(max: Amount) -> Window {
     Window::Rolling(Rolling { period_ms: SLOT_RECOVERY_MS, burst: max })
+}
+
+/// The Consumer that a credential belongs to. A key is named `namespace/consumer/key`.
+fn resource_of(credential: &str) -> String {
+    credential.split('/').take(2).collect::<Vec<_>>().join("/")
 }

@@ -7,7 +7,7 @@ use super::consumer_set::is_consumer_attribute;
 use crate::compile::index::Index;
 use crate::compile::quota::covers;
 use crate::load::Loaded;
-use crate::problem::{BINDS_NOBODY, Problem};
+use crate::problem::{Problem, ProblemKind};
 
 /// One pattern of a resource's `match` that should fit at least one Consumer.
 ///
@@ -57,7 +57,8 @@ impl ConsumerCheck {
         if index.sign_ins.iter().next().is_some() {
             return None;
         }
-        let warning = loaded.ignored(field, format!("a team that a Consumer has ({BINDS_NOBODY})"));
+        let expected = "a team that a Consumer has (until then, this Team binds nobody)";
+        let warning = loaded.ignored(field, ProblemKind::BindsNobody.expecting(expected));
         Some(Self { dimension: Dimension::Team, pattern: team.to_owned(), warning })
     }
 

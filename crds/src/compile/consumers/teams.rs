@@ -12,7 +12,7 @@ use super::consumer::{add_concurrency_limit, aliases, allowed};
 use crate::compile::index::{Entry, Index};
 use crate::compile::tenants;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, ProblemKind, excerpt};
 use crate::resources::TeamSpec;
 use crate::snapshot::{Allowlist, BudgetBuilder, Team, TeamTable};
 
@@ -36,6 +36,7 @@ pub(in crate::compile) fn compile(
         }
         if let Some(owner) = table.get(&name) {
             let expected = format!("a team without a Team (it already has Team {})", owner.resource);
+            let expected = ProblemKind::TakenBy(owner.resource.to_string()).expecting(expected);
             problems.push(loaded.problem(field, excerpt(&name), expected));
             continue;
         }

@@ -20,7 +20,7 @@ use crate::compile::key_values;
 use crate::compile::quota::read_duration;
 use crate::compile::roles::is_base_url;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{Expected, FieldError, Problem, excerpt};
 use crate::resources::{GuardrailServiceSpec, NameText, ServiceApi, Untyped};
 use crate::snapshot::{Backend, Egress, Endpoint, GuardrailService, ResourceName, Roots, UpstreamTls};
 
@@ -113,7 +113,7 @@ fn location_of_backend(
         return Err(invalid_location(spec.api));
     }
     let Some(backend) = context.backends.iter().find(|backend| backend.name == *name) else {
-        return Err(expected_at(".backend", &context.index.missing("AIServiceBackend", name)));
+        return Err(expected_at(".backend", context.index.missing("AIServiceBackend", name)));
     };
     let default_prefix = if spec.api == ServiceApi::Moderation { "/v1" } else { "" };
     let prefix = backend.prefix.as_deref().unwrap_or(default_prefix).trim_start_matches('/');
@@ -187,7 +187,7 @@ fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
         (ServiceApi::Moderation, model.is_some() || !categories.is_empty()),
     ];
     if let Some((other, _)) = settings.into_iter().find(|(owner, is_set)| owner != api && *is_set) {
-        return Err(expected_at("", &format!("only the settings of its type, and none of {other:?}")));
+        return Err(expected_at("", format!("only the settings of its type, and none of {other:?}")));
     }
 
     Ok(match api {
@@ -248,6 +248,6 @@ fn backend_at(url: &str, name: ResourceName, labels: BTreeMap<String, String>) -
 }
 
 /// The error "expected `expected`" for `field`, without an offending value. An empty `field` means the whole service.
-fn expected_at(field: &str, expected: &str) -> FieldError {
+fn expected_at(field: &str, expected: impl Into<Expected>) -> FieldError {
     FieldError::new(field, "", expected)
 }

@@ -38,7 +38,8 @@ pub(in crate::compile) fn compile(
                 guardrail.scanners = scanners;
             }
             Err(FieldError { field, value, expected }) => {
-                let expected = format!("{expected} (until then, the requests that it matches are refused)");
+                let expected =
+                    expected.followed_by(" (until then, the requests that it matches are refused)");
                 problems.push(loaded.problem(&format!("spec.rules{field}"), excerpt(&value), expected));
             }
         }

@@ -6,17 +6,20 @@ use http::{HeaderName, HeaderValue};
 use crate::compile::certificates;
 use crate::compile::index::Index;
 use crate::load::Loaded;
+use crate::problem::Expected;
 use crate::snapshot::{MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpTransport, ResourceName};
 
 /// The server's transport. `stdio` reaches a child process of the node, so a Backend from the Kubernetes API may not
 /// use it. An error says what was expected.
-pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, String> {
+pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, Expected> {
     let Some(backend) = backend else { return Ok(McpTransport::Http) };
     match backend.metadata().annotations.get(MCP_TRANSPORT_ANNOTATION).map(String::as_str) {
         None => Ok(McpTransport::Http),
         Some("sse") => Ok(McpTransport::Sse),
         Some("stdio") if !backend.is_from_api_server() => Ok(McpTransport::Stdio),
-        Some(_) => Err(format!("a Backend whose annotation {MCP_TRANSPORT_ANNOTATION} is sse, if set")),
+        Some(_) => {
+            Err(format!("a Backend whose annotation {MCP_TRANSPORT_ANNOTATION} is sse, if set").into())
+        }
     }
 }
 
@@ -24,7 +27,7 @@ pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, String
 pub(super) fn headers(
     index: &Index<'_>,
     backend: Option<&Loaded>,
-) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
+) -> Result<Vec<(HeaderName, HeaderValue)>, Expected> {
     let Some(backend) = backend else { return Ok(Vec::new()) };
     let Some(name) = backend.metadata().annotations.get(MCP_HEADERS_ANNOTATION) else {
         return Ok(Vec::new());

@@ -246,7 +246,7 @@ fn read_dimensions(
     let Some(session) = per.iter_mut().find(|dimension| matches!(dimension, Dimension::Session { .. }))
     else {
         let expected = "no `sessions` unless `per` has session".to_owned();
-        return Err(FieldError { field: "sessions".into(), value: String::new(), expected });
+        return Err(FieldError { field: "sessions".into(), value: String::new(), expected: expected.into() });
     };
     if let Some(timeout) = idle_timeout {
         let idle_ms = u64::try_from(timeout.to_duration().as_millis()).unwrap_or(u64::MAX);
@@ -281,7 +281,7 @@ fn read_reserved(spec: &BTreeMap<String, AmountText>, budget: &Budget) -> Result
         let invalid = |expected: &str| FieldError {
             field: "reserved".into(),
             value: excerpt(&format!("{region}: {}", &**text)),
-            expected: expected.to_owned(),
+            expected: expected.to_owned().into(),
         };
         if matches!(budget.window, Window::Rolling(_)) {
             return Err(invalid("no reserves with a rolling window (use every: second or every: minute)"));
@@ -315,12 +315,12 @@ fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), FieldError
     }
     match (only_field(unit, "cel"), unit) {
         (Some(Value::String(source)), _) => expression(source)
-            .map_err(|expected| FieldError { field: "unit.cel".into(), value: excerpt(source), expected })
+            .map_err(|expected| FieldError { field: "unit.cel".into(), value: excerpt(source), expected: expected.into() })
             .map(|(unit, cost)| (unit, Some(cost))),
         (_, other) => Err(FieldError {
             field: "unit".into(),
             value: summarize(other),
-            expected: "one of requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}".to_owned(),
+            expected: "one of requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}".to_owned().into(),
         }),
     }
 }
@@ -337,7 +337,7 @@ fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, F
     amount::read(text, unit).map_err(|expected| FieldError {
         field: field.into(),
         value: excerpt(text),
-        expected,
+        expected: expected.into(),
     })
 }
 
@@ -365,7 +365,7 @@ fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Wind
             "burst" => ("window.burst", burst.to_string()),
             _ => ("window.rolling", rolling.to_string()),
         };
-        FieldError { field: field.into(), value, expected: invalid.expected }
+        FieldError { field: field.into(), value, expected: invalid.expected.into() }
     })?;
     Ok(window)
 }
@@ -388,7 +388,7 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Field
         return Err(FieldError {
             field: "window.timeZone".into(),
             value: excerpt(zone),
-            expected: "an IANA time zone, such as Europe/Berlin".to_owned(),
+            expected: "an IANA time zone, such as Europe/Berlin".to_owned().into(),
         });
     }
     // `CompiledBudget::definition` computes the boundaries, because they depend on the current time.
@@ -400,7 +400,7 @@ fn read_enforcement(spec: Option<&Untyped>, unit: &Unit) -> Result<Enforcement, 
     let invalid = |value| FieldError {
         field: "enforcement".into(),
         value,
-        expected: "strict, shadow, or {bounded: {perNode: amount}}".to_owned(),
+        expected: "strict, shadow, or {bounded: {perNode: amount}}".to_owned().into(),
     };
     match spec.as_str() {
         Some("strict") => return Ok(Enforcement::Strict),

@@ -20,7 +20,7 @@ use super::{built_in, covers, rules};
 use crate::compile::backends::api_schema;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{FieldError, Problem, ProblemKind, excerpt};
 use crate::resources::{
     BuiltInPrices, CallPrices, Currency, DateText, ImageTokens, OffPeakPeriod, Pattern, PriceEntry,
     PriceLayer, PriceListSpec, PriceText, PriceTier, ServiceTier, TokenPrices,
@@ -355,7 +355,8 @@ fn backend_patterns(
         let mut all = index.service_backends.iter().map(|backend| backend.loaded.name.to_string());
         if !all.any(|name| tollgate_ratelimit::selector::matches(&full, &name)) {
             let field = format!("spec.prices[{i}].backends[{number}]");
-            let expected = "an existing AIServiceBackend (this pattern matches nothing)";
+            let expected = ProblemKind::MatchesNothing
+                .expecting("an existing AIServiceBackend (this pattern matches nothing)");
             problems.push(loaded.problem(&field, excerpt(backend), expected));
         }
         let (namespace, name) = full.split_once('/').unwrap_or(("*", &full));

@@ -16,7 +16,7 @@ use crate::compile::context::Context;
 use crate::compile::grants::{self, Referrer};
 use crate::compile::index::Entry;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Problem, ProblemKind, excerpt};
 use crate::resources::{
     AI_GROUP, BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaPolicySpec, QuotaValue,
     ServiceQuota,
@@ -112,6 +112,7 @@ fn claim(
             "one quota per model and backend ({first} already sets this quota for {}, so this entry is ignored)",
             target.backend
         );
+        let expected = ProblemKind::TakenBy(first.to_string()).expecting(expected);
         problems.push(target.loaded.problem(path, excerpt(model), expected));
         return false;
     }

@@ -8,7 +8,7 @@ use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::compile::targets::{Target, TargetError};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::PolicyTarget;
 use crate::snapshot::{ResourceName, Rule};
 
@@ -31,7 +31,7 @@ pub(super) fn claim(context: &Context<'_, '_>, problems: &mut Vec<Problem>) -> V
         for (field, target) in target_refs(spec).all(context.index, loaded) {
             match resolve(context, loaded, &target) {
                 Ok(target) if claimed.contains(&target) => {
-                    let expected = "a target without another policy of this kind (the older policy applies)";
+                    let expected = Expected::without_another("policy of this kind");
                     problems.push(loaded.problem(&field, excerpt(&target_label(&target)), expected));
                 }
                 Ok(target) => {
@@ -61,13 +61,16 @@ fn owner<'t>(claimed: &'t BTreeSet<Target>, rule: &Rule) -> Option<&'t Target> {
 /// Resolves a target reference. Its `sectionName` may name a rule of a route, but not a listener of a Gateway.
 fn resolve(context: &Context<'_, '_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Target, TargetError> {
     if target.is_gateway() && target.section_name.is_some() {
-        return Err((".sectionName", "no sectionName (this policy cannot target a listener)".to_owned()));
+        return Err((
+            ".sectionName",
+            "no sectionName (this policy cannot target a listener)".to_owned().into(),
+        ));
     }
     let target = Target::resolve(context.index, loaded, target)?;
     if let Target::Route(name, section @ Some(_)) = &target
         && !context.rules.iter().any(|rule| rule.route == *name && rule.name == *section)
     {
-        return Err((".sectionName", format!("the name of an active rule of {name}")));
+        return Err((".sectionName", format!("the name of an active rule of {name}").into()));
     }
     Ok(target)
 }

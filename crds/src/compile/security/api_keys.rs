@@ -10,7 +10,7 @@ use crate::compile::grants::Referrer;
 use crate::compile::index::Index;
 use crate::compile::tenants;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::{ApiKeyAuth, ENVOY_GROUP, ExtractFrom};
 use crate::snapshot::{
     Allowlist, ApiKeyAccess, Consumer, ConsumerTable, Digest, DuplicateCredential, KeyRecord, KeySource,
@@ -33,7 +33,7 @@ pub(super) fn compile(
     let mut seen: BTreeSet<&str> = BTreeSet::new();
     for (i, reference) in credential_refs.iter().enumerate() {
         let field = format!("spec.apiKeyAuth.credentialRefs[{i}]");
-        let problem = |expected: String| loaded.problem(&field, excerpt(&reference.name), expected);
+        let problem = |expected: Expected| loaded.problem(&field, excerpt(&reference.name), expected);
         let found = match secret(index, from, reference) {
             Ok(found) => found,
             Err(expected) => {
@@ -58,7 +58,7 @@ pub(super) fn compile(
             let digest = Digest::of(key.expose().as_bytes());
             if let Err(DuplicateCredential { owner }) = clients.add_key(digest, record) {
                 let expected = format!("a unique key for each client ({client} has the same key as {owner})");
-                problems.push(problem(expected));
+                problems.push(problem(expected.into()));
             }
         }
     }

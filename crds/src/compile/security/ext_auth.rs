@@ -12,7 +12,7 @@ use crate::compile::endpoints::UpstreamResolver;
 use crate::compile::grants::{self, Referrer};
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{Expected, FieldError, Problem, ProblemKind, excerpt};
 use crate::resources::Untyped;
 use crate::resources::{ContextExtension, ENVOY_GROUP, ExtAuthService, ExtAuthSpec, HttpBackendRef};
 use crate::snapshot::{Backend, ExtAuth, ExtAuthProtocol, ResourceName, Rule};
@@ -41,7 +41,7 @@ pub(in crate::compile) fn compile(
     match read(index, upstreams, loaded, spec, problems) {
         Ok(compiled) => Some(Arc::new(compiled)),
         Err(FieldError { field, value, expected }) => {
-            let expected = format!("{expected}; nothing that it protects is served");
+            let expected = expected.followed_by("; nothing that it protects is served");
             problems.push(loaded.problem(&format!("{path}{field}"), value, expected));
             None
         }
@@ -139,7 +139,7 @@ fn backend(
     loaded: &Loaded,
     reference: &HttpBackendRef,
     name: String,
-) -> Result<Backend, String> {
+) -> Result<Backend, Expected> {
     let namespace = loaded.name.namespace.as_str();
     let kind = (&*reference.group, &*reference.kind);
     let target = ResourceName::new(reference.namespace.as_deref().unwrap_or(namespace), &*reference.name);
@@ -149,7 +149,8 @@ fn backend(
     let upstream = match kind {
         ("", "Service") => upstreams.resolve_service(&target, reference.port, loaded),
         (ENVOY_GROUP, "Backend") => upstreams.resolve_backend(&target),
-        _ => Err(format!("a Service of the core group or a Backend of group {ENVOY_GROUP}")),
+        _ => Err(ProblemKind::WrongKind
+            .expecting(format!("a Service of the core group or a Backend of group {ENVOY_GROUP}"))),
     };
     Ok(upstream?.into_backend(ResourceName::new(namespace, name)))
 }
@@ -164,7 +165,7 @@ fn context_extension(
     let text = match (value, value_ref) {
         (Some(value), None) if source.as_deref() != Some("ValueRef") => Ok(value.clone()),
         (None, Some(reference)) => referenced_value(index, loaded, reference, problems),
-        _ => Err("either value or valueRef".to_owned()),
+        _ => Err("either value or valueRef".into()),
     };
     text.map(|text| (name.clone(), text))
         .map_err(|expected| FieldError::new(".contextExtensions", excerpt(name), expected))
@@ -176,7 +177,7 @@ fn referenced_value(
     loaded: &Loaded,
     Untyped(reference): &Untyped,
     problems: &mut Vec<Problem>,
-) -> Result<String, String> {
+) -> Result<String, Expected> {
     let field = |name: &str| reference[name].as_str().unwrap_or_default();
     let key = field("key");
     let target = ResourceName::new(&*loaded.name.namespace, field("name"));
@@ -188,9 +189,9 @@ fn referenced_value(
         "ConfigMap" => {
             let config_map = index.config_map(&target)?;
             let text = config_map.loaded.json()["data"][key].as_str().map(str::to_owned);
-            text.ok_or_else(|| format!("a ConfigMap with the key {key}"))
+            text.ok_or_else(|| format!("a ConfigMap with the key {key}").into())
         }
-        _ => Err("a valueRef to a ConfigMap or Secret".to_owned()),
+        _ => Err("a valueRef to a ConfigMap or Secret".to_owned().into()),
     }
 }
 

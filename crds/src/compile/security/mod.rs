@@ -21,7 +21,7 @@ use super::endpoints::UpstreamResolver;
 use super::index::{Entry, Index};
 use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt};
+use crate::problem::{Expected, Problem, excerpt};
 use crate::resources::{
     CorsSpec, ExtensionPolicySpec, PolicyTarget, Protection, RejectedPolicy, SECURITY_FIELDS,
     SecurityPolicySpec,
@@ -142,7 +142,7 @@ impl AccessPolicies {
         for (field, target) in targets(spec).all(index, loaded) {
             match resolve_target(index, loaded, &target) {
                 Ok(target) if self.by_target.contains_key(&target) => {
-                    let expected = "a target without another SecurityPolicy (the older policy applies)";
+                    let expected = Expected::without_another("SecurityPolicy");
                     problems.push(loaded.problem(&field, "", expected));
                 }
                 Ok(target) => {
@@ -177,7 +177,7 @@ fn resolve_target(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> 
         }
         Target::Gateway(..) | Target::Route(..) => return Ok(target),
     };
-    Err((".sectionName", expected))
+    Err((".sectionName", expected.into()))
 }
 
 fn targets(spec: &SecurityPolicySpec) -> Targets<'_> {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::api_keys::BEARER;
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{FieldError, Problem, excerpt};
+use crate::problem::{Expected, FieldError, Problem, ProblemKind, excerpt};
 use crate::resources::{
     ClaimToHeader, Jwt, JwtExtractor, JwtHeader, JwtProvider, LocalJwks, RemoteJwks, Untyped, ValueReference,
 };
@@ -137,7 +137,7 @@ pub(super) fn read_remote_jwks(
 }
 
 /// Returns the text of a local key set, which is empty if none is given. An error describes what was expected.
-fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<String, String> {
+fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<String, Expected> {
     let LocalJwks { jwks_type: _, inline, value_ref } = local;
     if let Some(inline) = inline {
         return Ok(inline.clone());
@@ -146,14 +146,14 @@ fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Res
     let is_config_map = group.as_deref().unwrap_or_default().is_empty()
         && kind.as_deref().is_none_or(|kind| kind == "ConfigMap");
     if !is_config_map {
-        return Err("a ConfigMap of the core group".to_owned());
+        return Err(ProblemKind::WrongKind.expecting("a ConfigMap of the core group"));
     }
     let target = ResourceName::new(&*loaded.name.namespace, &**name);
     let found = index.config_map(&target)?;
     let data = &found.spec.data;
     // If the ConfigMap lacks that key, its first value is used.
     let text = data.get(JWKS_KEY).or_else(|| data.values().next());
-    text.cloned().ok_or_else(|| format!("a ConfigMap with the key {JWKS_KEY}"))
+    text.cloned().ok_or_else(|| format!("a ConfigMap with the key {JWKS_KEY}").into())
 }
 
 /// Compiles a claim that is copied into a header. A nested claim is a dotted `claim` or a list in `claimPath`. Returns

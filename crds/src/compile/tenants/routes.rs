@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use super::ROUTE_KINDS;
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt, report_once};
+use crate::problem::{Problem, ProblemKind, excerpt, report_once};
 use crate::snapshot::{
     Attachment, HeaderMatch, MODEL_HEADER, NewEntry, NewHttpEntry, PathCondition, ResourceName, ValueMatch,
 };
@@ -97,6 +97,7 @@ fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<P
                 "a model, path or hostname that {} {} does not serve on the same listener (this match is not served)",
                 owner.route.kind, owner.route.name
             );
+            let expected = ProblemKind::TakenBy(owner.route.name.to_string()).expecting(expected);
             report_once(
                 problems,
                 claim.route.problem("spec.rules", excerpt(&claim.subject.text()), expected),

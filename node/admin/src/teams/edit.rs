@@ -9,7 +9,7 @@ use tollgate_admin_types::forms::FormResult;
 use tollgate_admin_types::teams::{OverrideForm, RemoveTeamForm, TeamForm};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::entry::ResourceMap;
-use tollgate_crds::{BINDS_NOBODY, ResourceName, Snapshot};
+use tollgate_crds::{Problem, ProblemKind, ResourceName, Snapshot};
 use tollgate_identity::person;
 
 use super::limits::{Holder, TeamBudget};
@@ -51,11 +51,13 @@ pub(crate) async fn set(
         }
         Ok(written)
     };
-    let Json(mut result) = forms::submit(&admin, uri.query(), &operator, &write).await?;
-    result.change.warnings.extend(warnings);
     // A new team is expected to have no keys and no members yet.
-    let is_expected = |warning: &str| warning.contains(BINDS_NOBODY) || warning.contains("spec.match.user");
-    result.change.warnings.retain(|warning| !is_expected(warning));
+    let is_expected = |warning: &Problem| {
+        warning.kind == ProblemKind::BindsNobody || warning.field.starts_with("spec.match.user")
+    };
+    let Json(mut result) =
+        forms::submit_expecting(&admin, uri.query(), &operator, &write, is_expected).await?;
+    result.change.warnings.extend(warnings);
     Ok(Json(result))
 }
 

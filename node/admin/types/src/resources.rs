@@ -153,7 +153,7 @@ pub struct Location {
 
 impl From<&Problem> for ConfigProblem {
     fn from(problem: &Problem) -> Self {
-        let Problem { resource, field, value, expected, severity, location: at } = problem.clone();
+        let Problem { resource, field, value, expected, kind: _, severity, location: at } = problem.clone();
         let severity = match severity {
             Severity::Rejected => "rejected",
             Severity::Ignored => "not honoured",

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use jsonc_parser::ParseOptions;
 use jsonc_parser::errors::ParseError;
 use serde_json::Value;
-use tollgate_crds::{Problem, Severity, SourceLocation};
+use tollgate_crds::{Problem, ProblemKind, Severity, SourceLocation};
 
 use entry::{Server, Transport};
 use variables::Variables;
@@ -125,6 +125,7 @@ impl EntryError {
             field: self.field,
             value: String::new(),
             expected: format!("{} (this server is skipped)", self.expected),
+            kind: ProblemKind::Other,
             severity: Severity::Rejected,
             location: Some(location),
         }
