@@ -1,4 +1,4 @@
-//! The node's one estimator of demand, which sizes leases and shares. It uses only integers, so simulations replay exactly.
+//! The node's one estimator of demand, for leases and shares. It uses only integers, so simulations replay exactly.
 //!
 //! The amount to request is `want = r*T + z*sigma*sqrt(T) + backlog - avail`. `r` and `sigma` are moving averages of
 //! the spend rate and its standard deviation, `T` is how long the lease should last (its horizon), and `z` is
@@ -7,12 +7,15 @@
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// Half-life of the moving averages.
+/// Half-life of the moving averages that size leases.
 /// Larger: leases follow a change in traffic late. Smaller: a pause between two requests shrinks them to nothing.
-const HALF_LIFE_MS: u64 = 2_000;
-/// The time that the averages describe.
+pub(super) const LEASE_HALF_LIFE_MS: u64 = 2_000;
+/// Half-life of the moving averages that size shares, which lose refills whenever they move.
+/// Larger: shares follow a change in traffic late. Smaller: noise moves them between nodes.
+pub(super) const SHARE_HALF_LIFE_MS: u64 = 4_000;
+/// The time that a share's averages describe.
 /// Larger: a small excess of demand counts as overload. Smaller: a large one does not.
-pub(super) const MEMORY_MS: u64 = 4 * HALF_LIFE_MS;
+pub(super) const MEMORY_MS: u64 = 2 * SHARE_HALF_LIFE_MS;
 /// A lease covers two standard deviations above the mean, so about 1 lease in 40 runs out early.
 /// Larger: more sits unused. Smaller: more requests wait.
 const DEVIATIONS: u128 = 2;
@@ -37,8 +40,9 @@ const FULL_WEIGHT: u64 = 1 << 16;
 const MIN_SAMPLE_MS: u64 = 20;
 
 /// A local bucket's moving averages.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
+    half_life_ms: u64,
     /// Units per second, multiplied by `RATE_SCALE`.
     rate: u128,
     /// Variance of the amount taken per second, in squared units.
@@ -64,6 +68,10 @@ pub(super) struct Sizing {
 }
 
 impl Demand {
+    pub(super) const fn new(half_life_ms: u64) -> Self {
+        Self { half_life_ms, rate: 0, variance: 0, sampled_weight: 0, sampled_at: None, taken: 0 }
+    }
+
     /// Records the total taken from a lease so far.
     pub(super) fn sample(&mut self, taken: Amount, now: NodeTime) {
         let Some(before) = self.sampled_at else {
@@ -79,7 +87,7 @@ impl Demand {
         // `observed` is the rate since the last sample, in the unit of `self.rate`.
         let more = u128::from(taken.saturating_sub(self.taken));
         let observed = more * RATE_SCALE * 1_000 / u128::from(passed_ms);
-        let weight = decay_weight(passed_ms);
+        let weight = decay_weight(passed_ms, self.half_life_ms);
         let deviation = observed.abs_diff(self.rate) / RATE_SCALE;
         // A rate measured over `passed_ms` has 1000 / `passed_ms` times the variance of a one-second rate. The cap of
         // 2^60 keeps the square from overflowing.
@@ -137,12 +145,12 @@ impl Demand {
 
 /// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by `FULL_WEIGHT`, interpolated
 /// linearly between halvings.
-fn decay_weight(passed_ms: u64) -> u128 {
-    let Ok(halvings) = u32::try_from(passed_ms / HALF_LIFE_MS) else { return 0 };
+fn decay_weight(passed_ms: u64, half_life_ms: u64) -> u128 {
+    let Ok(halvings) = u32::try_from(passed_ms / half_life_ms) else { return 0 };
     let Some(halved) = FULL_WEIGHT.checked_shr(halvings) else { return 0 };
     // Over the next half-life, the weight falls by half of its value.
-    let rest_ms = passed_ms % HALF_LIFE_MS;
-    u128::from(halved - halved * rest_ms / (2 * HALF_LIFE_MS))
+    let rest_ms = passed_ms % half_life_ms;
+    u128::from(halved - halved * rest_ms / (2 * half_life_ms))
 }
 
 /// The weighted average of two values. `weight` is that of `old`, scaled by `FULL_WEIGHT`.

@@ -17,7 +17,7 @@ use super::used_allowance::UsedAllowance;
 use crate::quota_state::command::LeaseId;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::wallet::demand::{Demand, Sizing};
+use crate::wallet::demand::{Demand, LEASE_HALF_LIFE_MS, Sizing};
 use crate::wallet::local_bucket::LocalBucket;
 
 /// An amount below the limit divided by this is negligible.
@@ -106,8 +106,8 @@ impl LocalBucketState {
             policy,
             waits: Waits::default(),
             share_state: None,
-            demand: Demand::default(),
-            spend: Demand::default(),
+            demand: Demand::new(LEASE_HALF_LIFE_MS),
+            spend: Demand::new(LEASE_HALF_LIFE_MS),
             shrinking: Shrinking::default(),
             last_grant: 0,
             last_shortfall: 0,

@@ -5,7 +5,7 @@
 use crate::quota_state::MARGIN_DIVISOR;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::wallet::demand::{Demand, MEMORY_MS};
+use crate::wallet::demand::{Demand, MEMORY_MS, SHARE_HALF_LIFE_MS};
 
 /// The interval between two samples of the demand.
 /// Larger: shares follow traffic late. Smaller: timers run more often.
@@ -21,7 +21,7 @@ const CATCH_UP_MS: u64 = 2_000;
 const ROUND_UP_FROM_HUNDREDTHS: u128 = 15;
 /// The wanted size shrinks only after demand has been clearly lower for this long.
 /// Larger: other nodes wait for it. Smaller: units keep moving between nodes, and lose refills.
-const SHRINK_AFTER_MS: u64 = 2_500;
+const SHRINK_AFTER_MS: u64 = 1_500;
 /// Demand is clearly lower if it is below the wanted size by that size divided by this.
 /// Larger: noise resizes shares. Smaller: they stay too large.
 const SHRINK_DIVISOR: u64 = 8;
@@ -73,7 +73,7 @@ impl RecentDemand {
 impl ShareSizer {
     /// `current_demand` is as in [`Self::sample`].
     pub(super) fn new(current_demand: Amount, wanted_size: Amount, now: NodeTime) -> Self {
-        let mut average = Demand::default();
+        let mut average = Demand::new(SHARE_HALF_LIFE_MS);
         average.sample(current_demand, now);
         Self {
             past_demand: 0,
