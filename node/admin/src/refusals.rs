@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::incidents::NodeIncident;
 use tollgate_admin_types::refusals::{NodeRefusal, Refusal, RefusalList};
+use tollgate_logs::incidents::message::without_attempts;
 use tollgate_logs::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
 use super::admin_request::AdminRequest;
@@ -77,10 +78,8 @@ fn consumer(query: Option<&str>) -> Result<Option<String>, ParamError> {
 }
 
 fn refusal_of(incident: Incident) -> Refusal {
-    let Incident { time_ms, request_id, status, reason, mut message, model, count, .. } = incident;
-    // An incident's message continues with the failed attempts, which the client did not see.
-    let attempts = message.find(" did not serve: ").and_then(|at| message[..at].rfind("; "));
-    message.truncate(attempts.unwrap_or(message.len()));
+    let Incident { time_ms, request_id, status, reason, message, model, count, .. } = incident;
+    let message = without_attempts(&message).to_owned();
 
     let non_empty = |text: String| if text.is_empty() { None } else { Some(text) };
     let budget = non_empty(incident.budget);

@@ -160,7 +160,7 @@ async fn exchange(
     let max_bytes = if path == backup::PATH { MAX_STATE_BYTES } else { MAX_BYTES };
     let response = tollgate_upstream::send_once_over(request, &transport, max_bytes).await.map_err(
         |error| match error {
-            SendOnceError::NoResponse(cause) if cause.contains("certificate") => {
+            SendOnceError::Unverified(cause) => {
                 format!("cannot verify {admin}: {cause}; --admin-ca names its CA")
             }
             SendOnceError::NoResponse(cause) => {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tollgate_crds::{NO_SESSION, ResourceName};
 use tollgate_identity::consumer::{Consumer, key_name};
+use tollgate_logs::incidents::message;
 use tollgate_logs::requests::{self, GuardrailResult, Request, Tokens};
 use tollgate_ratelimit::Certainty;
 use tollgate_runtime::clock;
@@ -191,19 +192,19 @@ impl<'a> Incident<'a> {
 
     /// The summary, followed by a long wait, the flagged rules and the earlier attempts.
     fn message(&self, context: &RequestContext) -> String {
-        let mut parts = Vec::new();
+        let mut clauses = Vec::new();
         if !self.summary.is_empty() {
-            parts.push(self.summary.to_string());
+            clauses.push(self.summary.to_string());
         }
-        parts.extend(long_wait(context).map(CapacityWait::describe));
-        parts.extend(context.guardrails.flagged());
+        clauses.extend(long_wait(context).map(CapacityWait::describe));
+        clauses.extend(context.guardrails.flagged());
         for attempt in &context.failed_attempts {
             let attempt = failed_attempt(context, attempt);
             if attempt.message != truncate(&self.summary) {
-                parts.push(format!("{} did not serve: {}", attempt.backend, attempt.message));
+                clauses.push(message::failed_attempt(&attempt.backend, &attempt.message));
             }
         }
-        truncate(&parts.join("; ")).to_owned()
+        truncate(&message::join(&clauses)).to_owned()
     }
 }
 
@@ -234,8 +235,9 @@ fn skipped_backend_message(context: &RequestContext) -> Option<String> {
     let first = candidates.first()?;
     let served = candidates.get(context.candidate)?;
     // A higher number is a lower priority.
-    (served.priority > first.priority)
-        .then(|| format!("{} did not serve: it recently failed or was overloaded", first.backend.name))
+    (served.priority > first.priority).then(|| {
+        message::failed_attempt(&first.backend.name.to_string(), "it recently failed or was overloaded")
+    })
 }
 
 fn micros(duration: Duration) -> u64 {

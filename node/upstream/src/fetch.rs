@@ -12,7 +12,7 @@ use serde_json::Value;
 use tollgate_crds::{Egress, REDACTED};
 use url::Url;
 
-use super::connect::{Connector, TransportConfig};
+use super::connect::{ConnectFailure, Connector, TransportConfig};
 
 const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 /// Max characters of a server's error message to report.
@@ -36,6 +36,9 @@ pub enum SendOnceError {
     /// The connection failed, or closed before the response, for this reason.
     #[error("{0}")]
     NoResponse(String),
+    /// The server cannot be verified, for this reason: its certificate is rejected, or the TLS settings are unusable.
+    #[error("{0}")]
+    Unverified(String),
     /// The body is longer than this limit.
     #[error("the response is too large: the limit is {0} bytes")]
     TooLarge(usize),
@@ -179,13 +182,18 @@ pub async fn send_once_over(
     transport: &TransportConfig,
     max_bytes: usize,
 ) -> Result<Response<Bytes>, SendOnceError> {
-    let connector = Connector::new(transport).map_err(SendOnceError::NoResponse)?;
+    let connector = Connector::new(transport).map_err(SendOnceError::Unverified)?;
     // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     let response = client.request(request.map(Full::new)).await.map_err(|error| {
         // hyper's own message is generic, so its cause is reported if it has one.
-        SendOnceError::NoResponse(std::error::Error::source(&error).unwrap_or(&error).to_string())
+        let cause = std::error::Error::source(&error).unwrap_or(&error).to_string();
+        if matches!(ConnectFailure::of(&error), ConnectFailure::Certificate(_)) {
+            SendOnceError::Unverified(cause)
+        } else {
+            SendOnceError::NoResponse(cause)
+        }
     })?;
     let (head, body) = response.into_parts();
     match Limited::new(body, max_bytes).collect().await {

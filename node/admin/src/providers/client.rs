@@ -177,13 +177,15 @@ async fn open(transport: &TransportConfig, origin: &str) -> Result<(), Failure> 
     let Err(error) = connector.call(parse(origin)?).await else { return Ok(()) };
     let failure = ConnectFailure::of(&error);
     let reason = failure.reason();
-    let is_tls = matches!(failure, ConnectFailure::Tls(_))
+    let is_certificate = matches!(failure, ConnectFailure::Certificate(_));
+    let is_tls = is_certificate
+        || matches!(failure, ConnectFailure::Tls(_))
         || (failure == ConnectFailure::Dropped && transport.is_tls());
     if !is_tls {
         let advice = "Check the URL's host and port, and that this node can reach them.";
         return Err(Cause::Unreachable.because(format!("Cannot connect to {origin}: {reason}. {advice}")));
     }
-    let hint = if reason.contains("certificate") { "" } else { " If the server has no TLS, use http://." };
+    let hint = if is_certificate { "" } else { " If the server has no TLS, use http://." };
     Err(Cause::Tls.because(format!("Cannot connect securely to {origin}: {reason}.{hint}")))
 }
 

@@ -6,6 +6,7 @@
 
 mod files;
 mod handover;
+pub mod message;
 mod pseudonymize;
 
 use std::collections::HashMap;

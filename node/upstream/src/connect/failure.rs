@@ -21,7 +21,9 @@ pub enum ConnectFailure {
     Timeout,
     /// The proxy could not be reached, or did not open a tunnel.
     Proxy,
-    /// The TLS handshake failed for this reason.
+    /// The server's certificate is rejected for this reason.
+    Certificate(&'static str),
+    /// The TLS handshake failed for this other reason.
     Tls(&'static str),
     /// The server accepted the connection, but closed it before it was ready for a request.
     Dropped,
@@ -76,7 +78,7 @@ impl ConnectFailure {
             Stage::Dns => Self::Dns,
             Stage::Proxy => Self::Proxy,
             Stage::Socket | Stage::Tls if is_closed(error) => Self::Dropped,
-            Stage::Tls => Self::Tls(describe_tls(error)),
+            Stage::Tls => tls_failure(error),
             Stage::Socket if error.kind() == ErrorKind::ConnectionRefused => Self::Refused,
             Stage::Socket if error.kind() == ErrorKind::TimedOut => Self::Timeout,
             Stage::Socket => Self::Other,
@@ -90,7 +92,7 @@ impl ConnectFailure {
             Self::Refused => "refused",
             Self::Timeout => "connect_timeout",
             Self::Proxy => "proxy",
-            Self::Tls(_) => "tls",
+            Self::Certificate(_) | Self::Tls(_) => "tls",
             Self::Dropped => "closed",
             Self::FileLimit => "file_limit",
             Self::Other => "connect",
@@ -104,7 +106,7 @@ impl ConnectFailure {
             Self::Refused => "the connection was refused",
             Self::Timeout => "the connection timed out",
             Self::Proxy => "the connection through the proxy failed",
-            Self::Tls(reason) => reason,
+            Self::Certificate(reason) | Self::Tls(reason) => reason,
             Self::Dropped => "the server closed the connection during the handshake",
             Self::FileLimit => "this node has too many open connections",
             Self::Other => "the connection failed",
@@ -116,14 +118,18 @@ fn is_closed(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
 }
 
-fn describe_tls(error: &io::Error) -> &'static str {
+fn tls_failure(error: &io::Error) -> ConnectFailure {
     if error.kind() == ErrorKind::TimedOut {
-        return "the TLS handshake timed out";
+        return ConnectFailure::Tls("the TLS handshake timed out");
     }
     let tls_error = error.get_ref().and_then(|wrapped| wrapped.downcast_ref());
     let Some(rustls::Error::InvalidCertificate(invalid)) = tls_error else {
-        return "the TLS handshake failed";
+        return ConnectFailure::Tls("the TLS handshake failed");
     };
+    ConnectFailure::Certificate(describe_certificate(invalid))
+}
+
+fn describe_certificate(invalid: &CertificateError) -> &'static str {
     let is_name_mismatch = matches!(
         invalid,
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }
