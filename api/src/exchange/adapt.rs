@@ -22,6 +22,9 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
 
 use super::{billing_line, image_history, turn_order};
 use crate::canonical::{Content, Part, Request, Role, TextRule, ToolChoice, Turn};
@@ -180,10 +183,9 @@ fn is_plain(ch: char) -> bool {
 /// release, because providers' prompt caches depend on it.
 fn stable_hash(text: &str) -> String {
     const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
-    const FNV_PRIME: u64 = 0x0100_0000_01b3;
-    let add_byte = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME);
-    let mut remaining = text.as_bytes().iter().fold(FNV_OFFSET_BASIS, add_byte);
+    let mut hasher = FnvHasher::default();
+    hasher.write(text.as_bytes());
+    let mut remaining = hasher.finish();
     // The hash is written in base 36, with the lowest digit first.
     let digits = (0..12).map(|_| {
         let digit = LETTERS[usize::try_from(remaining % 36).unwrap_or_default()];

@@ -1,5 +1,9 @@
 //! Deterministic text generation. Mock providers with the same seed give the same response to the same request.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
+
 /// The SplitMix64 generator, which is small, fast and gives the same sequence on every platform.
 #[derive(Clone, Debug)]
 pub(crate) struct SplitMix64(u64);
@@ -32,11 +36,9 @@ pub(crate) fn mix(a: u64, b: u64) -> u64 {
 
 /// The FNV-1a hash. Unlike the standard hasher, it is stable across builds and machines.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    for byte in bytes {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    }
-    hash
+    let mut hasher = FnvHasher::default();
+    hasher.write(bytes);
+    hasher.finish()
 }
 
 /// Generates `tokens` tokens of filler text. A token is a word with its leading space, or a period.

@@ -19,6 +19,9 @@ use crate::framing::aws_event_stream::frame;
 use crate::framing::sse::{Event, Splitter};
 use crate::wire::Wire;
 
+const THROTTLING: &str = "ThrottlingException";
+const SERVICE_UNAVAILABLE: &str = "ServiceUnavailableException";
+
 /// Converts one response body.
 pub struct ResponseAdapter {
     client: Client,
@@ -129,12 +132,7 @@ fn to_frame(client: Client, event: &Event<'_>) -> Vec<u8> {
         None | Some("ping") => Vec::new(),
         Some("error") => {
             let error = ApiError::from_event(&event.data);
-            let name = match error.status.as_u16() {
-                400..=428 => "validationException",
-                429 => "throttlingException",
-                503 | 529 => "serviceUnavailableException",
-                _ => "internalServerException",
-            };
+            let name = stream_exception(error.status);
             let payload = json!({"message": error.message}).to_string();
             frame(
                 &[(":exception-type", name), content_type, (":message-type", "exception")],
@@ -157,15 +155,25 @@ fn error_type(status: StatusCode, headers: &HeaderMap) -> &'static str {
     if is_quota { "ServiceQuotaExceededException" } else { exception(status) }
 }
 
+/// A stream has only four of the exceptions, and starts their names in lower case.
+fn stream_exception(status: StatusCode) -> &'static str {
+    match exception(status) {
+        THROTTLING => "throttlingException",
+        SERVICE_UNAVAILABLE => "serviceUnavailableException",
+        _ if (400..429).contains(&status.as_u16()) => "validationException",
+        _ => "internalServerException",
+    }
+}
+
 /// The exceptions of `bedrock-runtime` in botocore.
 const fn exception(status: StatusCode) -> &'static str {
     match status.as_u16() {
         401 | 403 => "AccessDeniedException",
         404 => "ResourceNotFoundException",
         408 | 504 => "ModelTimeoutException",
-        429 => "ThrottlingException",
+        429 => THROTTLING,
         400..=499 => "ValidationException",
-        503 | 529 => "ServiceUnavailableException",
+        503 | 529 => SERVICE_UNAVAILABLE,
         _ => "InternalServerException",
     }
 }

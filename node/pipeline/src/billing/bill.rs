@@ -13,8 +13,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tollgate_api::bound::DEFAULT_FALLBACK;
-use tollgate_api::endpoint::Schema;
 use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_crds::catalog::discounts;
 use tollgate_crds::{
     Candidate, CompiledBudget, Cost, CostInputs, Price, PriceOrigin, PriceTable, ReservationMode, Rule,
 };
@@ -22,23 +22,16 @@ use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::price::{Factor, NANO_USD, UsageBounds};
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Measured, Unit};
 use tollgate_ratelimit::{Row, Usage};
+use tollgate_routing::stable_hash;
 
 pub(crate) use self::charge::{Charge, Outcome};
 use super::meter;
 use super::usage_bound::{OtherModels, UsageBound};
 use crate::quota::{Account, RequestBucket};
 
-/// The name prefixes of the models for which OpenAI and Anthropic give discounts. Other servers with the same APIs may
-/// give none.
-const DISCOUNTED_MODELS: [&str; 3] = ["gpt-", "text-embedding-", "claude-"];
-
 /// Service tiers that a PriceList can define. Providers do not report them as tiers, so the gateway selects them.
 const PROVISIONED: &str = "provisioned";
 const SPILLOVER: &str = "spillover";
-
-/// The parameters of the 32-bit FNV-1a hash.
-const FNV_OFFSET_BASIS: u32 = 0x811c_9dc5;
-const FNV_PRIME: u32 = 0x0100_0193;
 
 /// The inputs for pricing a request at one candidate.
 #[derive(Clone, Copy)]
@@ -94,12 +87,9 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// Switches to the batch prices of `model`. OpenAI, Azure, Anthropic and Google charge half, according to their
-    /// batch guides. Only Anthropic's says that this includes cached input.
+    /// Switches to the batch prices of `model`. Only Anthropic's guide says that its discount includes cached input.
     pub(crate) fn for_batch(self, model: &str) -> Self {
-        let is_half_price =
-            matches!(self.candidate.backend.schema, Schema::GcpVertexAi | Schema::AzureOpenAi)
-                || is_discounted(model);
+        let is_half_price = discounts::has_half_price_batches(self.candidate.backend.schema, model);
         Self {
             terms: BillingTerms { tier: TermValue::new("batch"), ..self.terms },
             is_batch: true,
@@ -124,10 +114,10 @@ impl<'a> Bill<'a> {
         if price.has_term(self.terms.tier) {
             return None;
         }
-        let is_openai = self.candidate.backend.schema == Schema::OpenAi
-            && is_discounted(&self.candidate.model(&self.account.key.model));
+        let model = self.candidate.model(&self.account.key.model);
+        let is_discounted = discounts::has_completion_windows(self.candidate.backend.schema, &model);
         // `NANO_USD` is one billion.
-        is_openai.then_some(percent * (NANO_USD / 100))
+        is_discounted.then_some(percent * (NANO_USD / 100))
     }
 
     /// The price of another `model` at the same backend. For `None`, or if the provider chooses the fallback model,
@@ -245,10 +235,8 @@ impl<'a> Bill<'a> {
 
     /// A hash of the price version, or 0 if there is no price.
     pub(crate) fn price_version_hash(&self) -> u32 {
-        // FNV-1a: the ledger stores a number, which must be the same on every node.
-        let step = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(FNV_PRIME);
         // The lowest bit is set, so that a hash is never 0.
-        self.price.map_or(0, |price| price.version.bytes().fold(FNV_OFFSET_BASIS, step) | 1)
+        self.price.map_or(0, |price| stable_hash(price.version.bytes()) | 1)
     }
 
     /// Evaluates the budget's cost expression for this usage.
@@ -278,11 +266,6 @@ impl OtherModels for Bill<'_> {
         let bounds = UsageBounds { input, output, ..UsageBounds::default() };
         self.price(model).map_or(0, |price| self.highest_cost(&price, &bounds))
     }
-}
-
-/// Whether the model is one of `DISCOUNTED_MODELS`. The open-weight `gpt-oss` models are served by other providers.
-fn is_discounted(model: &str) -> bool {
-    DISCOUNTED_MODELS.iter().any(|prefix| model.starts_with(prefix)) && !model.starts_with("gpt-oss")
 }
 
 /// Whether the budget requires the worst case to be reserved.
