@@ -4,7 +4,8 @@
 use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::properties::Violation;
 
@@ -28,7 +29,7 @@ pub(crate) fn run_all(
     std::panic::set_hook(Box::new(|_| {}));
     let next_seed = AtomicU64::new(seeds.start);
     let failed: Mutex<Vec<FailedSeed>> = Mutex::default();
-    let lock_failed = || failed.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock_failed = || failed.lock();
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
@@ -46,7 +47,7 @@ pub(crate) fn run_all(
     });
     // Taking the hook restores the default one, so that the caller's own panics are printed again.
     drop(std::panic::take_hook());
-    let mut failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut failed = failed.into_inner();
     failed.sort_by_key(|failure| failure.seed);
     failed
 }

@@ -1,8 +1,9 @@
 //! A backend with several API keys uses them in turn. A rejected key cools down while the others serve.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
@@ -26,8 +27,8 @@ impl Provider {
         let seen = Arc::clone(&used);
         let server = StubServer::start(move |request| {
             let key = request.header("authorization").unwrap().trim_start_matches("Bearer ").to_owned();
-            let status = of_all.lock().unwrap().get(key.as_str()).copied();
-            seen.lock().unwrap().push(key);
+            let status = of_all.lock().get(key.as_str()).copied();
+            seen.lock().push(key);
             match status {
                 Some(status) => (status, json!({"error": {"message": "not with this key"}}).to_string()),
                 None => (200, chat()),
@@ -38,12 +39,12 @@ impl Provider {
     }
 
     fn set_statuses(&self, expected: &[(&'static str, u16)]) {
-        *self.statuses.lock().unwrap() = expected.iter().copied().collect();
+        *self.statuses.lock() = expected.iter().copied().collect();
     }
 
     /// The keys used since the last call.
     fn used(&self) -> Vec<String> {
-        std::mem::take(&mut *self.used.lock().unwrap())
+        std::mem::take(&mut *self.used.lock())
     }
 }
 

@@ -5,7 +5,8 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 /// A shorter text is tokenized about as fast as it is looked up.
 const MIN_TEXT_BYTES: usize = 256;
@@ -37,20 +38,14 @@ impl CacheScope<'_> {
             return count();
         }
         let key = self.cache.hasher.hash_one((self.owner, method, text));
-        let known = self.cache.lock().iter().find_map(|generation| generation.get(&key).copied());
+        let known = self.cache.generations.lock().iter().find_map(|generation| generation.get(&key).copied());
         let tokens = known.unwrap_or_else(count);
-        let [newer, older] = &mut *self.cache.lock();
+        let [newer, older] = &mut *self.cache.generations.lock();
         if newer.len() >= MAX_ENTRIES {
             *older = std::mem::take(newer);
         }
         newer.insert(key, tokens);
         tokens
-    }
-}
-
-impl CountCache {
-    fn lock(&self) -> MutexGuard<'_, [HashMap<u64, u64>; 2]> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -86,7 +81,7 @@ mod tests {
         let count = |owner, fresh| CacheScope { cache: &cache, owner }.count(&text, (), || fresh);
         assert_eq!((count("active", 1), count("idle", 1)), (1, 1));
         for _ in 0..2 {
-            cache.lock()[0].extend((0..MAX_ENTRIES as u64).map(|key| (key, 0)));
+            cache.generations.lock()[0].extend((0..MAX_ENTRIES as u64).map(|key| (key, 0)));
             assert_eq!(count("active", 2), 1);
         }
         assert_eq!(count("idle", 2), 2);
@@ -104,6 +99,6 @@ mod tests {
             let cached = count_cached((endpoint, body.as_bytes()), model, ImageRule::UNKNOWN, Some(scope));
             assert_eq!(cached, count(endpoint, body.as_bytes(), model, ImageRule::UNKNOWN), "{model}");
         }
-        assert_eq!(cache.lock()[0].len(), 4);
+        assert_eq!(cache.generations.lock()[0].len(), 4);
     }
 }

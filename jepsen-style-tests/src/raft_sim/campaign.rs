@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::{ALL, RaftFault, RunStats, run};
 use crate::seeds::{FailedSeed, parse_fault, parse_number, parse_range, parse_seed, run_all};
@@ -62,12 +63,12 @@ impl Campaign {
         let totals = Mutex::new(CampaignResult::default());
         let failed = run_all(&self.seeds, self.threads, max_failures, |seed| {
             let report = run(seed, self.planted);
-            let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut totals = totals.lock();
             totals.seeds += 1;
             totals.stats.add(report.stats);
             report.violation
         });
-        CampaignResult { failed, ..totals.into_inner().unwrap_or_else(PoisonError::into_inner) }
+        CampaignResult { failed, ..totals.into_inner() }
     }
 
     /// Runs the campaign and prints the results.

@@ -1,10 +1,11 @@
 //! A node's pings of the other voters, from which the real `Reachability` learns who can call whom.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use tollgate_cluster::raft::reachability::{PING_INTERVAL, PING_TIMEOUT, Reachability};
 
 use super::network::NetworkEndpoint;
@@ -62,6 +63,6 @@ impl Pings {
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut PingState) -> T) -> T {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.0.lock())
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant;
+use parking_lot::Mutex;
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::raft::replica::Replica;
 use tollgate_cluster::snapshots::SnapshotStore;
@@ -127,7 +128,7 @@ impl World {
 
     /// Runs `change` with the state locked.
     pub(super) fn with<T>(&self, change: impl FnOnce(&mut WorldState) -> T) -> T {
-        change(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.inner.lock())
     }
 
     pub(super) fn with_rng<T>(&self, sample: impl FnOnce(&mut Rng) -> T) -> T {

@@ -19,7 +19,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::relay;
 
@@ -155,13 +157,13 @@ impl Network {
 
     /// Drops all packets from one node to another.
     pub(super) fn block(&self, from: usize, to: usize) -> Result<(), String> {
-        *self.blocks.lock().unwrap_or_else(PoisonError::into_inner).entry((from, to)).or_default() += 1;
+        *self.blocks.lock().entry((from, to)).or_default() += 1;
         self.set_neighbor(from, to, UNUSED_MAC)
     }
 
     /// Undoes `block`, unless another fault still blocks the same direction.
     pub(super) fn unblock(&self, from: usize, to: usize) -> Result<(), String> {
-        let mut blocks = self.blocks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocks = self.blocks.lock();
         let count = blocks.entry((from, to)).or_default();
         *count = count.saturating_sub(1);
         if *count > 0 { Ok(()) } else { self.set_neighbor(from, to, &Host::Node(to).mac_address()) }
@@ -169,7 +171,7 @@ impl Network {
 
     /// Adds a firewall rule. It also affects open connections.
     pub(super) fn block_port(&self, rule: PortRule) -> Result<(), String> {
-        let mut rules = self.port_rules.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rules = self.port_rules.lock();
         let count = rules.entry(rule).or_default();
         *count += 1;
         if *count > 1 { Ok(()) } else { self.change_rule("add", rule) }
@@ -177,7 +179,7 @@ impl Network {
 
     /// Undoes `block_port`, unless another fault has the same rule.
     pub(super) fn unblock_port(&self, rule: PortRule) -> Result<(), String> {
-        let mut rules = self.port_rules.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rules = self.port_rules.lock();
         let count = rules.entry(rule).or_default();
         *count = count.saturating_sub(1);
         if *count > 0 { Ok(()) } else { self.change_rule("del", rule) }

@@ -8,9 +8,10 @@
 //! ```
 
 use std::io::BufRead as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_tun::Tun;
@@ -55,7 +56,7 @@ pub(super) async fn run(nodes: usize, endpoints: Endpoints) -> Result<(), String
                 return Err(format!("expected `INDEX DELAY JITTER LOSS`, got `{text}`"));
             };
             let link = links.get(index).ok_or_else(|| format!("no link has index {index}"))?;
-            *link.lock().unwrap_or_else(PoisonError::into_inner) = quality;
+            *link.lock() = quality;
         }
         Ok(())
     };
@@ -101,8 +102,7 @@ async fn forward(from: Arc<Tun>, to: Arc<Tun>, link: SharedLink, endpoints: Endp
                 let _dropped_on_error = undelayed.send(&frame[..length]).await;
                 continue;
             }
-            let LinkQuality { delay_ms, jitter_ms, loss_per_mille } =
-                *link.lock().unwrap_or_else(PoisonError::into_inner);
+            let LinkQuality { delay_ms, jitter_ms, loss_per_mille } = *link.lock();
             if rng.chance(loss_per_mille, 1_000) {
                 continue;
             }

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::process::ExitCode;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tollgate_ratelimit::fault::{self, PlantedFault};
 
 use super::minimise::minimise;
@@ -117,13 +117,13 @@ impl Campaign {
         let totals = Mutex::new(CampaignResult::default());
         let failed = run_all(&self.seeds, self.threads, max_failures, |seed| {
             let report = run(&self.plan(seed), self.fault, Tracing::Off);
-            let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut totals = totals.lock();
             totals.seeds += 1;
             totals.events += report.events;
             totals.stats.add(report.stats);
             report.violation
         });
-        CampaignResult { failed, ..totals.into_inner().unwrap_or_else(PoisonError::into_inner) }
+        CampaignResult { failed, ..totals.into_inner() }
     }
 }
 

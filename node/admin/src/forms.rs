@@ -3,8 +3,8 @@
 //! A form may use every shorthand of configuration files. Its text is literal: a `$` in it never starts a variable.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::forms::FormResult;
@@ -67,7 +67,7 @@ pub(super) async fn submit_expecting(
         }
         let sources = apply.into_iter().map(|object| source_of(object, resources));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
-        *manifest.lock().unwrap_or_else(PoisonError::into_inner) = manifest_of(&sources);
+        *manifest.lock() = manifest_of(&sources);
         Ok(FormChange { sources, deleted: delete, is_expected })
     };
     let result = change(admin, &ChangeRequest::Form(&plan), options, operator).await;
@@ -76,7 +76,7 @@ pub(super) async fn submit_expecting(
     for warning in &mut change.warnings {
         *warning = without_locations(warning);
     }
-    let manifest = manifest.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let manifest = manifest.into_inner();
     Ok(Json(FormResult { change, manifest }))
 }
 

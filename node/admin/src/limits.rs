@@ -1,8 +1,9 @@
 //! The concurrency limits of the admin API. An authenticated caller can use only a part of each limit.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tollgate_identity::share::max_share;
 
@@ -64,7 +65,7 @@ impl Workers {
 
     /// Returns the caller's own semaphore, and creates it if the caller has no other request.
     fn share(&self, name: String) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         if let Some(share) = shares.get(&name).and_then(Weak::upgrade) {
             return share;
         }

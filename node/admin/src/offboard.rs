@@ -4,8 +4,7 @@
 //! so that none works again after an undo. A *service* key or token is one that the user created for something other
 //! than their own use. It stays, and is only listed in the response, unless the request sets `revoke_service_keys`.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use serde_json::json;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::offboard::{Credentials, OffboardRequest, OffboardResult};
@@ -147,7 +146,7 @@ async fn revoke_keys(request: &OffboardRequest, admin: &Admin, by: &str) -> Resu
     // `change` calls `edit` again after a conflict, so each call starts over. The mutex lets the shared closure write.
     let found = Mutex::new(Credentials::default());
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
-        let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = found.lock();
         *found = Credentials::default();
         let mut manifests = key_changes(request, resources, snapshot, &mut found);
         // The user may have no keys, but a change must not be empty. Repeating the stored offboarding record changes
@@ -156,7 +155,7 @@ async fn revoke_keys(request: &OffboardRequest, admin: &Admin, by: &str) -> Resu
         Ok(manifests)
     };
     change(admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, by).await?;
-    Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(found.into_inner())
 }
 
 /// The resources that end the user's keys. A key that was created through the admin API is deleted from its Consumer. A

@@ -1,6 +1,6 @@
 //! Imports prices on a schedule while this node is the leader, and reports how old the catalog is.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -65,12 +65,7 @@ pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval }: Schedule)
             continue;
         }
         let failure = import(&admin, &url).await.err().map(|error| error.to_string());
-        admin
-            .exposure
-            .price_import_failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone_from(&failure);
+        admin.exposure.price_import_failure.lock().clone_from(&failure);
         if let Some(reason) = failure {
             tracing::warn!("the scheduled price import failed, so the prices stay as they are: {reason}");
             due = Instant::now() + retry_delay.min(interval);

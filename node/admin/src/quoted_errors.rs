@@ -1,9 +1,9 @@
 //! Hides the parts of logged errors that may quote a prompt, unless the reader has the content permission.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_logs::quotes;
@@ -42,7 +42,7 @@ pub(super) fn hide<'m>(
 
 /// Records the read in the audit log, unless a recent entry covers it. Returns `false` if that fails. Blocks.
 fn audit(admin: &Admin, operator: &str) -> bool {
-    let readers = || admin.caches.readers.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let readers = || admin.caches.readers.0.lock();
     readers().retain(|_, audited| audited.elapsed() < AUDIT_INTERVAL);
     if readers().contains_key(operator) {
         return true;

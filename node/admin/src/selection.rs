@@ -8,9 +8,10 @@
 //! filters, and show only the buckets that it includes.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_identity::person;
 use tollgate_ledger::query::{Field, Filter, Query};
 use tollgate_ratelimit::budget::{Budget, Key};
@@ -255,7 +256,7 @@ fn may_count_model(budget: &Budget, key: &Key, filter: &Filter) -> bool {
 
 /// Returns the callers in the recent ledger, from the cache if it has not expired.
 fn recent_callers(admin: &Admin) -> Arc<[Caller]> {
-    let mut cache = admin.caches.callers.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cache = admin.caches.callers.0.lock();
     let started = Instant::now();
     if let Some((_, callers)) = cache.as_ref().filter(|(expires, _)| started < *expires) {
         return Arc::clone(callers);

@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use http::uri::Authority;
 use http::{HeaderMap, Request, StatusCode, Uri, header};
+use parking_lot::RwLock;
 use tollgate_admin_types::error::ApiError;
 
 /// The values of the admin token that are valid now. There are several while it is being replaced. Clones share them.
@@ -20,7 +21,7 @@ impl SharedToken {
 
     /// Accepts these values from now on. Returns whether they differ from the previous ones.
     pub fn replace(&self, values: Vec<String>) -> bool {
-        let mut current = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.write();
         let differs = *current != values;
         *current = values;
         differs
@@ -35,7 +36,7 @@ impl SharedToken {
                 sent.bytes().zip(token.bytes()).fold(0, |difference, (a, b)| difference | (a ^ b));
             sent.len() == token.len() && difference == 0
         };
-        let values = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let values = self.0.read();
         values.iter().any(is_sent) && !sent.is_empty() && !tollgate_crds::is_unexpanded_variable(sent)
     }
 }

@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -44,7 +45,7 @@ impl CertificateFiles {
 
     /// The two files of a renewal are not written at once, so an invalid pair leaves the previous one in use.
     pub(crate) fn current(&self) -> Arc<CertifiedKey> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if state.read_at.elapsed() >= RELOAD_INTERVAL {
             let result = read(&self.paths);
             if let Err(error) = &result

@@ -6,10 +6,11 @@
 //! The process repeats that record before it opens a node session. The repeat is refused once another process has made
 //! a claim, and this process must then stop. Otherwise the two would keep forfeiting each other's leases.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -21,7 +22,6 @@ use crate::raft::types::Member;
 use crate::state::nodes::NodeStart;
 use crate::state::presence::Run;
 use crate::state::{Applied, Proposal, Refused};
-use crate::sync::lock;
 use crate::transport::{CallError, Peers, Refusal};
 
 /// Timeout of one attempt to record the start.
@@ -65,7 +65,7 @@ impl Claim {
         identity: Arc<Mutex<NodeIdentity>>,
         member: Member,
     ) -> Self {
-        let incarnation = lock(&identity).incarnation();
+        let incarnation = identity.lock().incarnation();
         let start = NodeStart { node: peers.local_id(), incarnation, member };
         Self(Arc::new(Inner {
             forward,
@@ -156,7 +156,7 @@ impl Claim {
             newest,
             "this incarnation number was already used; skipping ahead"
         );
-        let skipped = lock(&self.0.identity).skip_incarnations(newest);
+        let skipped = self.0.identity.lock().skip_incarnations(newest);
         match skipped {
             Ok(incarnation) => start.incarnation = incarnation,
             Err(error) => {

@@ -4,15 +4,14 @@
 //! the system's Unix time, and can be wrong or jump. *Cluster time* is the corrected Unix time that the node uses. An
 //! *offset* is a Unix time minus the boot clock, so it stays constant while no clock is set.
 
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use tollgate_ratelimit::clock_check::{Reading, TOLERANCE_MS};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_runtime::clock::{boot_ms, correct, wall_ms};
 
 use crate::state::State;
-use crate::sync::lock;
 
 /// How far the replicated state's time may be ahead without needing a repair. While it is ahead, it runs 5 % slow, so
 /// this lead disappears within twenty minutes.
@@ -58,7 +57,7 @@ pub(crate) fn to_system_time(at: Timestamp) -> SystemTime {
 
 /// Whether other nodes have confirmed [`stamp`]. A node that is alone has only its own clock.
 pub fn is_confirmed_by_peers() -> bool {
-    let clock = lock(&CLOCK);
+    let clock = CLOCK.lock();
     clock.is_verified && clock.responses > 0
 }
 
@@ -75,14 +74,14 @@ pub(crate) fn is_far_ahead(state: &State) -> bool {
 /// The amount that is added to the wall clock because it disagrees with the peers' clocks, or 0.
 pub fn correction_ms() -> i64 {
     let Reading { wall, cluster, .. } = reading();
-    if lock(&CLOCK).peer_offset_ms.is_some() { cluster.0.cast_signed() - wall.0.cast_signed() } else { 0 }
+    if CLOCK.lock().peer_offset_ms.is_some() { cluster.0.cast_signed() - wall.0.cast_signed() } else { 0 }
 }
 
 /// Reads this node's wall clock and cluster time.
 pub(crate) fn reading() -> Reading {
     let wall_ms = i64::try_from(wall_ms()).unwrap_or(i64::MAX);
     let uptime_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
-    let mut clock = lock(&CLOCK);
+    let mut clock = CLOCK.lock();
     let filtered = clock.filter.read(uptime_ms, wall_ms);
     let cluster = clock.peer_offset_ms.map_or(filtered, |offset_ms| uptime_ms + offset_ms);
     Reading {
@@ -96,7 +95,7 @@ pub(crate) fn reading() -> Reading {
 /// tolerance, or the peers' time currently replaces it.
 pub(crate) fn is_in_doubt() -> bool {
     let Reading { wall, cluster, is_verified } = reading();
-    !is_verified || wall.0.abs_diff(cluster.0) > TOLERANCE_MS || lock(&CLOCK).peer_offset_ms.is_some()
+    !is_verified || wall.0.abs_diff(cluster.0) > TOLERANCE_MS || CLOCK.lock().peer_offset_ms.is_some()
 }
 
 /// Uses the result of a comparison with the clocks of `responses` peers, made at the boot-clock time `at`. The result's
@@ -104,7 +103,7 @@ pub(crate) fn is_in_doubt() -> bool {
 /// whole process.
 pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTime, responses: usize) {
     let offset_ms = cluster.0.cast_signed() - at.0.cast_signed();
-    let mut clock = lock(&CLOCK);
+    let mut clock = CLOCK.lock();
     clock.is_verified = is_verified;
     clock.responses = responses;
     // The comparison either replaces the wall clock with the peers' time, or ends an earlier replacement.

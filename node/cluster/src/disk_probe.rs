@@ -2,12 +2,10 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_runtime::files::free_bytes;
-
-use crate::sync::lock;
 
 /// The size of the test file. It is more disk space than a node needs to start.
 const FILE_BYTES: usize = 8 * 1024 * 1024;
@@ -43,7 +41,7 @@ impl DiskProbe {
     /// Repeats the test write if its result is old, or if space has been freed since. The write is tried even if the
     /// disk looks full, because the reported free space leaves out the blocks that are reserved for root.
     fn takes_writes(&self, looks_full: bool) -> bool {
-        let mut last_write = lock(&self.last_write);
+        let mut last_write = self.last_write.lock();
         if let Some(write) = *last_write {
             let is_recent = write.ended.elapsed() < RESULT_LIFETIME;
             let is_space_freed = write.looked_full && !looks_full;

@@ -6,9 +6,10 @@
 //!
 //! The methods lock the replica, so none may be called inside [`Replica::with_state`].
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_ratelimit::time::Timestamp;
 
 use crate::identity::ClusterId;
@@ -17,7 +18,6 @@ use crate::identity::node_identity::NodeIdentity;
 use crate::identity::secret::ClusterSecret;
 use crate::raft::replica::Replica;
 use crate::state::State;
-use crate::sync::lock;
 
 /// The time within which a new version reaches all other nodes, unless they are cut off.
 const SPREAD_TIME: Duration = Duration::from_secs(5);
@@ -70,7 +70,7 @@ impl Keyring {
 
     /// The secret, including the version of the latest rotation that this node has applied.
     pub fn secret(&self) -> ClusterSecret {
-        let secret = lock(&self.held).secret.clone();
+        let secret = self.held.lock().secret.clone();
         let Some(Source { replica, node, key }) = &self.source else { return secret };
         let open_newer_rotation = |state: &State| {
             let rotation = state.keys().latest().filter(|rotation| rotation.version > secret.version())?;
@@ -79,7 +79,7 @@ impl Keyring {
         let Some(newer) = replica.with_state(open_newer_rotation) else { return secret };
 
         // Another thread may have stored this version, or a later one, in the meantime.
-        let mut held = lock(&self.held);
+        let mut held = self.held.lock();
         if newer.version() > held.secret.version() {
             let replaced = std::mem::replace(&mut held.secret, newer);
             held.replaced = Some(Replaced { secret: replaced, at: Instant::now() });
@@ -91,7 +91,7 @@ impl Keyring {
     /// For `SPREAD_TIME` after a rotation this is the previous secret, because that node may not have the new one yet.
     pub fn spread_secret(&self) -> ClusterSecret {
         let secret = self.secret();
-        match &lock(&self.held).replaced {
+        match &self.held.lock().replaced {
             Some(replaced) if replaced.at.elapsed() < SPREAD_TIME => replaced.secret.clone(),
             Some(_) | None => secret,
         }

@@ -39,6 +39,5 @@ mod regional;
 pub mod run;
 pub mod snapshots;
 pub mod state;
-mod sync;
 pub mod transport;
 pub mod wallet;

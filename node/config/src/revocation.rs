@@ -6,8 +6,8 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -111,7 +111,7 @@ impl RevocationList {
     }
 
     fn update(&self, change: impl FnOnce(&mut Vec<Revocation>)) -> Result<(), RevocationError> {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writer = self.writer.lock();
         self.entries.send_modify(change);
         let path = self.data.join(FILE);
         self.write().map_err(|source| RevocationError::Write { path, source })

@@ -4,10 +4,12 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The time allowed for a server to print its URLs.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
@@ -47,7 +49,7 @@ impl Server {
             let output = Arc::clone(&output);
             thread::spawn(move || {
                 for line in BufReader::new(stream).lines().map_while(Result::ok) {
-                    output.lock().expect("the lock is not poisoned").push(line.clone());
+                    output.lock().push(line.clone());
                     let _receiver_may_be_dropped = sender.send(line);
                 }
             });
@@ -65,7 +67,7 @@ impl Server {
 
     /// The last lines of output, to show when a test fails.
     pub fn output_tail(&self) -> String {
-        let output = self.output.lock().expect("the lock is not poisoned");
+        let output = self.output.lock();
         output[output.len().saturating_sub(SHOWN_LINES)..].join("\n")
     }
 

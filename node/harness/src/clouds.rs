@@ -3,10 +3,11 @@
 //! tokens.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::stub::{StubRequest, StubServer, chat};
@@ -77,7 +78,7 @@ impl CloudMocks {
 
     /// Makes all services send this status and body. `None` restores normal responses.
     pub fn force_response(&self, response: Option<(u16, &'static str)>) {
-        *self.shared.forced_response.lock().unwrap() = response;
+        *self.shared.forced_response.lock() = response;
     }
 
     /// Starts an OpenAI-compatible upstream that accepts only unexpired tokens from these services.
@@ -101,18 +102,18 @@ impl Shared {
     /// Creates a credential such as `entra-3`, and remembers when it expires.
     fn issue(&self, prefix: &str) -> String {
         let name = format!("{prefix}-{}", self.issued.fetch_add(1, Ordering::SeqCst) + 1);
-        self.expiries.lock().unwrap().insert(name.clone(), Instant::now() + self.lifetime);
+        self.expiries.lock().insert(name.clone(), Instant::now() + self.lifetime);
         name
     }
 
     fn is_valid(&self, name: &str) -> bool {
-        self.expiries.lock().unwrap().get(name).is_some_and(|until| Instant::now() < *until)
+        self.expiries.lock().get(name).is_some_and(|until| Instant::now() < *until)
     }
 
     /// Serves all services. Each handler checks the request against the fixed values that the tests configure, such as
     /// `a-tenant`, and returns `None` if anything differs.
     fn respond(&self, request: &StubRequest) -> (u16, String) {
-        if let Some((status, body)) = *self.forced_response.lock().unwrap() {
+        if let Some((status, body)) = *self.forced_response.lock() {
             return (status, body.to_owned());
         }
         let response = match request.method_and_path.as_str() {

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io::Write;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use flate2::Compression;
@@ -15,6 +15,7 @@ use hyper::body::{Bytes, Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::SetOnce;
 use tokio::task::{JoinHandle, JoinSet};
@@ -68,7 +69,7 @@ impl Mock {
                 let (head, body) = request.into_parts();
                 let request = Request::from_parts(head, body.collect().await?.to_bytes());
                 let script = respond(&request);
-                requests.lock().unwrap().push(request);
+                requests.lock().push(request);
                 Ok::<_, hyper::Error>(script.play().await)
             }
         });
@@ -88,7 +89,7 @@ impl Mock {
 
     /// The requests that arrived since the last call.
     pub fn take_requests(&self) -> Vec<Request<Bytes>> {
-        std::mem::take(&mut self.requests.lock().unwrap())
+        std::mem::take(&mut self.requests.lock())
     }
 }
 

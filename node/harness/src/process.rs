@@ -3,9 +3,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 
+use parking_lot::Mutex;
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
@@ -103,7 +104,7 @@ impl Process {
 
     /// All output so far.
     pub fn output(&self) -> String {
-        self.lines.lock().unwrap().join("\n")
+        self.lines.lock().join("\n")
     }
 
     /// The process id.
@@ -156,7 +157,7 @@ impl Process {
     }
 
     fn find(&self, words: &str) -> Option<String> {
-        let lines = self.lines.lock().unwrap();
+        let lines = self.lines.lock();
         let rest = lines.iter().find_map(|line| line.split_once(words))?.1;
         rest.split_whitespace().next().map(str::to_owned)
     }
@@ -202,7 +203,7 @@ fn capture_lines(stream: impl Read + Send + 'static, lines: &Arc<Mutex<Vec<Strin
     let lines = Arc::clone(lines);
     thread::spawn(move || {
         for line in BufReader::new(stream).lines().map_while(Result::ok) {
-            lines.lock().unwrap().push(line);
+            lines.lock().push(line);
         }
     });
 }

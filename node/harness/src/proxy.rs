@@ -1,10 +1,11 @@
 //! An HTTP CONNECT proxy with optional Basic authentication. It treats every host name as 127.0.0.1.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -41,7 +42,7 @@ impl Proxy {
 
     /// Returns the CONNECT targets requested since the last call, in order.
     pub fn take_targets(&self) -> Vec<String> {
-        std::mem::take(&mut *self.targets.lock().unwrap())
+        std::mem::take(&mut *self.targets.lock())
     }
 }
 
@@ -58,7 +59,7 @@ async fn serve_tunnel(
     }
     let head = String::from_utf8(head).unwrap();
     let target = head.strip_prefix("CONNECT ").unwrap().split(' ').next().unwrap();
-    targets.lock().unwrap().push(target.to_owned());
+    targets.lock().push(target.to_owned());
     let port = target.rsplit_once(':').unwrap().1;
     let refusal = if required_header.is_some_and(|required_header| !head.contains(&required_header)) {
         "407 Proxy Authentication Required"

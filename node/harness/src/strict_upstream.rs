@@ -1,7 +1,8 @@
 //! An OpenAI-compatible upstream that rejects requests with unknown fields, as many providers do.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -36,7 +37,7 @@ impl StrictUpstream {
 
     /// The request bodies received, in order.
     pub fn bodies(&self) -> Vec<String> {
-        self.bodies.lock().unwrap().clone()
+        self.bodies.lock().clone()
     }
 }
 
@@ -50,7 +51,7 @@ async fn serve_connection(mut stream: TcpStream, unknown: &[&str], received: Arc
     let Some(body) = read(&mut stream).await else { return };
     let refused = unknown.iter().find(|field| body.contains(&format!("\"{field}\"")));
     let streamed = body.contains(r#""stream":true"#);
-    received.lock().unwrap().push(body);
+    received.lock().push(body);
     let (status, kind, text) = match refused {
         Some(field) => {
             let detail = format!(

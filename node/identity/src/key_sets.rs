@@ -1,13 +1,14 @@
 //! A cache of issuers' key sets, both inline and remote. A remote set is fetched again when it is stale or a token
 //! names an unknown key. Fetches are rate-limited, however many tokens name unknown keys.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::uri::InvalidUri;
 use http::{Request, StatusCode, Uri, header};
 use lru::LruCache;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tollgate_crds::{Egress, Jwks};
 use tollgate_upstream::SendOnceError;
@@ -141,7 +142,7 @@ impl KeySetCache {
             Jwks::Local(text) | Jwks::Remote { uri: text } => text.clone(),
             Jwks::Discovered { metadata } => metadata.join(" "),
         };
-        let mut sets = self.sets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sets = self.sets.lock();
         let slot = Arc::clone(sets.get_or_insert(name, Arc::default));
         if sets.len() > MAX_SETS {
             sets.pop_lru();
@@ -152,7 +153,7 @@ impl KeySetCache {
 
 impl Slot {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Fetches the set if a fetch is due: in the background if the cached set will do, and otherwise before returning.

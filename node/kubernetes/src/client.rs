@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use kube::client::{Body, ClientBuilder};
 use kube::config::InferConfigError;
 use kube::core::Status;
 use kube::{Api, Client, Config};
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tower_service::Service;
 
@@ -66,11 +67,11 @@ pub(super) struct Activity(Arc<Mutex<BTreeMap<String, Instant>>>);
 impl Activity {
     /// Time since data was last received for `path`, or `None` if there never was any.
     pub(super) fn age(&self, path: &str) -> Option<Duration> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).map(Instant::elapsed)
+        self.0.lock().get(path).map(Instant::elapsed)
     }
 
     fn record(&self, path: &str) {
-        let mut by_path = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_path = self.0.lock();
         if let Some(last_seen) = by_path.get_mut(path) {
             *last_seen = Instant::now();
         } else {

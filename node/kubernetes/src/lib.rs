@@ -43,10 +43,11 @@ mod watched_kind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use kube::core::ApiResource;
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tollgate_cluster::member::Member;
 use tollgate_config::{Config, Store};
@@ -224,6 +225,6 @@ impl Shared {
     }
 
     fn resource(&self, kind: &str) -> Option<ApiResource> {
-        self.resources.lock().unwrap_or_else(PoisonError::into_inner).get(kind).cloned()
+        self.resources.lock().get(kind).cloned()
     }
 }

@@ -3,9 +3,10 @@
 //! A *global* resource applies in all clusters, while a *local* one describes only its own. A cluster's *watcher* is
 //! the node that is appointed to watch its API server, and the *mirror* is its copy of the objects there.
 
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -79,7 +80,7 @@ impl DifferenceRequests {
     /// Blocks until the watcher has responded.
     pub fn request(&self) -> Result<Difference, DifferenceError> {
         let (reply, response) = mpsc::sync_channel(1);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(reply);
+        self.0.lock().push(reply);
         response.recv_timeout(DIFFERENCE_TIMEOUT).unwrap_or_else(|_| {
             // Discard the pending requests, so that they do not pile up while no watcher takes them.
             self.take();
@@ -88,7 +89,7 @@ impl DifferenceRequests {
     }
 
     pub(super) fn take(&self) -> Vec<Reply> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -114,7 +114,7 @@ impl Watchers {
                 let watchers = self.clone();
                 let of_kind = resource.clone();
                 let task = tasks.spawn(async move { watchers.watch(kind, &of_kind).await });
-                let mut resources = self.shared.resources.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut resources = self.shared.resources.lock();
                 resources.insert(kind, resource.clone());
                 running.insert(kind, RunningWatcher { resource, task });
             }
@@ -179,7 +179,7 @@ impl Watchers {
         let mut ticker = interval(Duration::from_secs(1));
         loop {
             ticker.tick().await;
-            let resources = self.shared.resources.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let resources = self.shared.resources.lock().clone();
             for (kind, resource) in &resources {
                 let api = Api::<DynamicObject>::all_with(self.shared.connection.client.clone(), resource);
                 let age = self.shared.activity.age(api.resource_url());

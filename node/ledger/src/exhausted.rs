@@ -5,9 +5,9 @@
 //! the bucket goes on refusing and pays for nothing in between.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::unit::Amount;
 
@@ -43,7 +43,7 @@ pub(crate) struct Refusals {
 impl ExhaustedBuckets {
     /// Records that `bucket` refused a request for the amount `requested`, while the amount `left` remained in it.
     pub fn record_refusal(&self, bucket: &BucketName, (requested, left): (Amount, Amount)) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let now = Instant::now();
         let first = Refusals { first_at: now, last_at: now, count: 1, smallest: requested, left };
         if let Some(known) = all.get_mut(bucket) {
@@ -60,7 +60,7 @@ impl ExhaustedBuckets {
     /// The buckets to examine now. Older refusals are remembered while there is room, because requests may be rare. A
     /// bucket is due from `REPORT_DELAY` after its first refusal until `REFUSAL_TTL` after its last.
     pub(crate) fn recent(&self) -> Vec<(BucketName, Refusals)> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if all.len() > MAX_BUCKETS / 2 {
             all.retain(|_, one| one.last_at.elapsed() < REFUSAL_TTL);
         }
@@ -108,7 +108,7 @@ mod tests {
             for refusal in refusals {
                 buckets.record_refusal(&name, *refusal);
             }
-            assert_eq!(buckets.0.lock().unwrap()[&name].show_exhaustion(spent, 1_000), want, "{why}");
+            assert_eq!(buckets.0.lock()[&name].show_exhaustion(spent, 1_000), want, "{why}");
         }
     }
 }

@@ -8,9 +8,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{ChunkReader, Length};
 use ring::digest::{Context, SHA256};
@@ -55,7 +56,7 @@ impl Verifier {
         digest: Digest,
         read: impl FnOnce(&VerifiedFile) -> io::Result<T>,
     ) -> io::Result<T> {
-        let known = self.lock().get(path).filter(|known| known.digest == digest).cloned();
+        let known = self.0.lock().get(path).filter(|known| known.digest == digest).cloned();
         let file = match known {
             Some(checksums) => VerifiedFile { file: Arc::new(File::open(path)?), checksums },
             None => self.verify(path, digest)?,
@@ -68,23 +69,19 @@ impl Verifier {
 
     /// Opens a file and compares all of it with `digest`. See [`is_damage`] for the errors.
     pub(crate) fn verify(&self, path: &Path, digest: Digest) -> io::Result<VerifiedFile> {
-        self.lock().remove(path);
+        self.0.lock().remove(path);
         let file = File::open(path)?;
         let checksums = Arc::new(Checksums::compute(&file).map_err(damage)?);
         if checksums.digest != digest {
             return Err(damage(format!("expected SHA-256 {digest}, got {}", checksums.digest)));
         }
-        self.lock().insert(path.to_owned(), Arc::clone(&checksums));
+        self.0.lock().insert(path.to_owned(), Arc::clone(&checksums));
         Ok(VerifiedFile { file: Arc::new(file), checksums })
     }
 
     /// Frees the checksums of files that no longer exist.
     pub(crate) fn prune(&self) {
-        self.lock().retain(|path, _| path.exists());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<PathBuf, Arc<Checksums>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|path, _| path.exists());
     }
 }
 

@@ -11,9 +11,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 use tollgate_runtime::clock::{unix_ms, wall_ms};
@@ -120,7 +121,7 @@ impl LogClock {
     }
 
     fn with_tracker<T>(&self, change: impl FnOnce(&mut Tracker) -> T) -> Option<T> {
-        let mut tracker = self.0.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.0.as_ref()?.lock();
         Some(change(&mut tracker))
     }
 }

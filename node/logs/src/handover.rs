@@ -14,9 +14,10 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::bundle::{Bundle, Destination, Log, Origin};
@@ -196,7 +197,7 @@ impl Logs {
     }
 
     fn transfers(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
-        self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.transfers.lock()
     }
 }
 

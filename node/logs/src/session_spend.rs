@@ -3,8 +3,9 @@
 //! node for these sessions to list them in the alert.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_ratelimit::unit::Amount;
@@ -108,7 +109,7 @@ impl SessionSpend {
     }
 
     fn current(&self) -> MutexGuard<'_, Hour> {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         let hour = clock::unix_hour(clock::unix_ms());
         if current.number != hour {
             *current = Hour { number: hour, ..Hour::default() };

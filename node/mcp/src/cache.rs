@@ -1,12 +1,10 @@
 //! The bounded cache in which a node remembers facts about servers, sessions and tokens.
 
 use std::hash::Hash;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use lru::LruCache;
-
-use super::sync::lock;
+use parking_lot::Mutex;
 
 /// The max size of each cache. The least recently used entry is evicted.
 const MAX_CACHE_ENTRIES: usize = 10_000;
@@ -30,7 +28,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     }
 
     pub(super) fn get(&self, key: &K) -> Option<V> {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         let Entry { value, inserted, ttl } = entries.get(key)?;
         (inserted.elapsed() < *ttl).then(|| value.clone())
     }
@@ -40,7 +38,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     }
 
     pub(super) fn insert_for(&self, key: K, value: V, ttl: Duration) {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         entries.put(key, Entry { value, inserted: Instant::now(), ttl });
         if entries.len() > MAX_CACHE_ENTRIES {
             entries.pop_lru();
@@ -48,6 +46,6 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     }
 
     pub(super) fn remove(&self, key: &K) {
-        lock(&self.entries).pop(key);
+        self.entries.lock().pop(key);
     }
 }

@@ -15,7 +15,6 @@ use tollgate_pipeline::CheckedMessage;
 
 use super::health::{Health, MAX_PROBES, PROBE_PERIOD};
 use super::link::Link;
-use super::sync::lock;
 use super::transport::{Backoff, Failure, SHORT_TIMEOUT, negotiate};
 
 /// How long a server that timed out last time is awaited, once another server has responded.
@@ -96,7 +95,7 @@ fn record_outcome(link: &Link, failure: Option<&Failure>, started: Instant) {
 /// Repeats a failed list request in the background, and tells the principal's listeners when it succeeds.
 pub(crate) fn probe(link: Link, request: CheckedMessage) {
     // Each principal has at most one probe.
-    let mut probed = lock(&link.health().probed);
+    let mut probed = link.health().probed.lock();
     if probed.len() >= MAX_PROBES || !probed.insert(link.principal.clone()) {
         return;
     }
@@ -104,7 +103,7 @@ pub(crate) fn probe(link: Link, request: CheckedMessage) {
     tokio::spawn(async move {
         let has_recovered = timeout(PROBE_PERIOD, retry_until_answered(&link, request)).await == Ok(true);
         let health = link.health();
-        lock(&health.probed).remove(&link.principal);
+        health.probed.lock().remove(&link.principal);
         if has_recovered {
             health.slow.remove(&link.health_key());
             let _there_may_be_no_listener = health.recovered.send(link.principal.clone());

@@ -8,13 +8,14 @@
 //! Messages go to a server *directly* if possible. Otherwise they use a *connection* that the broker holds, such as a
 //! child process. A *principal* is a client's identity at one server.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::time::Instant;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use http::{HeaderValue, Response, header};
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::oneshot;
 use tollgate_api::mcp::{
@@ -66,13 +67,13 @@ impl McpContext {
         let timed = |link: Link| async {
             let name = link.server().name.clone();
             let server = initialize_detached(link, request.clone()).await?;
-            durations.lock().unwrap_or_else(PoisonError::into_inner).push((name, started.elapsed()));
+            durations.lock().push((name, started.elapsed()));
             Ok(server)
         };
         let outcomes = gather(&links, LATE_SERVER_WAIT, timed).await;
         // Record the durations and the capabilities for metrics.
         if let Some(info) = &mut context.mcp {
-            info.initialized = durations.into_inner().unwrap_or_else(PoisonError::into_inner);
+            info.initialized = durations.into_inner();
             info.capabilities.extend(capabilities(None, &request.params()));
             for (link, outcome) in links.iter().zip(&outcomes) {
                 if let Ok(server) = outcome {

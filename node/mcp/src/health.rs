@@ -2,10 +2,10 @@
 //! server, and *probes* a failed one: it repeats the request in the background until the server responds. A
 //! *principal* is a client's identity at one server.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use hashbrown::HashSet;
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 use super::cache::Cache;

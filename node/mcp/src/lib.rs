@@ -44,7 +44,6 @@ mod response;
 pub(crate) mod response_stream;
 mod session;
 mod state;
-mod sync;
 mod transport;
 mod watchdog;
 

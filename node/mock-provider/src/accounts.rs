@@ -5,11 +5,11 @@
 //! A *collection* is the path segment for one type of object, such as `files`. IDs are built from `request.number`,
 //! which counts the requests that the server has received.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
@@ -74,7 +74,7 @@ impl Accounts {
         let body = form.unwrap_or_else(|| serde_json::from_slice(&request.body).unwrap_or_default());
         self.check(request, &body)?;
         let account = account(request);
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         // Requests for a whole collection return here. For the others, `at` is the index of the object.
         let at = match (request.method.as_str(), path) {
             ("GET", [collection]) => return Ok(list(&all, request, collection)),
@@ -112,7 +112,7 @@ impl Accounts {
     /// the second sends the content there, with `upload_id` in the query. The content is not kept.
     fn serve_google(&self, request: &RecordedRequest, path: &[&str]) -> Result<Value, ApiError> {
         let account = account(request);
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
         let upload = request.uri.query().and_then(|query| query.strip_prefix("upload_id="));
         match (request.method.as_str(), path, upload) {
@@ -156,7 +156,7 @@ impl Accounts {
             if REFERENCES.contains(&name.as_str()) {
                 let ids = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
                 for id in ids.iter().filter_map(Value::as_str) {
-                    position(&self.lock(), &account(request), id)?;
+                    position(&self.0.lock(), &account(request), id)?;
                 }
             }
             self.check(request, value)?;
@@ -179,7 +179,7 @@ impl Accounts {
             let content = format!("gAAAA{}", request.number);
             output.insert(0, json!({"type": "reasoning", "summary": [], "encrypted_content": content}));
             // It is stored as if it were an ID, so that `check` accepts it from this account only.
-            self.lock().push(stored(json!({"id": content}), None));
+            self.0.lock().push(stored(json!({"id": content}), None));
         }
 
         let is_background = body["background"] == true;
@@ -193,13 +193,13 @@ impl Accounts {
         }
 
         if body["store"] != false {
-            self.lock().push(stored(object, done_at));
+            self.0.lock().push(stored(object, done_at));
         }
     }
 
     /// The content of a file in the request's account.
     pub(crate) fn file(&self, request: &RecordedRequest, id: &str) -> Result<String, ApiError> {
-        let all = self.lock();
+        let all = self.0.lock();
         Ok(all[position(&all, &account(request), id)?].content.as_str().unwrap_or_default().to_owned())
     }
 
@@ -208,12 +208,8 @@ impl Accounts {
         let form = json!({"file": {"file": name}, "purpose": "batch_output"});
         let stored = Stored { content: content.into(), ..create(request, "files", &form) };
         let id = stored.object["id"].clone();
-        self.lock().push(stored);
+        self.0.lock().push(stored);
         id
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Stored>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

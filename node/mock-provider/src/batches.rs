@@ -1,11 +1,11 @@
 //! Batches in the formats of OpenAI, Anthropic and Gemini. Their requests run and are billed when the batch is created,
 //! and the results appear later.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::accounts::{Accounts, account};
@@ -68,7 +68,7 @@ impl Batches {
             None => return None,
         };
 
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         // The path after `/batches`, such as `[ID, "cancel"]`. Gemini writes `ID:cancel`. `at` is that batch's index.
         let parts: Vec<&str> = rest.split(['/', ':']).skip(1).collect();
         let at = all.iter().position(|batch| batch.account == account && parts.first() == Some(&&*batch.id));

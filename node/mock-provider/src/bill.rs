@@ -14,9 +14,10 @@
 //! Every array of four values has the order of `prices`: uncached input, cached input, cache writes and output.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 
 use super::generate::Usage;
@@ -130,7 +131,7 @@ pub(crate) fn today() -> i64 {
 
 impl Bill {
     pub(crate) fn books(&self) -> MutexGuard<'_, Books> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Bills a request and its input. Its output is added as it is generated.

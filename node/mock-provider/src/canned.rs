@@ -3,9 +3,8 @@
 //!
 //! The model is always [`MODEL`] and the usage is that of the sample, regardless of the request.
 
-use std::sync::Mutex;
-
 use memchr::memmem;
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::error::ApiError;

@@ -31,7 +31,7 @@ pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(Sta
 
 fn stats(server: &Server) -> Value {
     let mut stats = server.stats.to_json();
-    if let Some(Ok(limiter)) = server.rate_limiter.as_ref().map(|limiter| limiter.lock()) {
+    if let Some(limiter) = server.rate_limiter.as_ref().map(|limiter| limiter.lock()) {
         let [requests, tokens, output_tokens] = limiter.counted;
         stats["rate_limit"] = json!({
             "requests": requests,

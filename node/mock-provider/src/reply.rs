@@ -1,9 +1,10 @@
 //! The result of an endpoint handler: a complete body or the frames of a stream, with their token counts.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::generate::{Completion, GenerationOptions, Part, Usage, generate};
@@ -91,7 +92,7 @@ impl HandlerContext<'_> {
     /// Counts the tokens of a prompt and its completions, and updates the cache.
     pub(crate) fn usage(&self, prompt: &Prompt, completions: &[Completion], caching: Caching) -> Usage {
         // A panic can at worst leave a prefix partly stored, and the cache is still valid then.
-        let lock = || self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.cache.lock();
         let cached = match caching {
             Caching::Automatic => CacheUsage { written: 0, ..lock().lookup_and_store(prompt) },
             Caching::ToBreakpoint => lock().lookup_and_store_to_breakpoint(prompt),

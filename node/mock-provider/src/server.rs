@@ -3,13 +3,14 @@
 use std::future::Future;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use hyper::service::service_fn;
 use hyper_util::rt::TokioExecutor;
 use hyper_util::server::conn::auto;
+use parking_lot::{Mutex, RwLock};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
@@ -112,13 +113,13 @@ impl Server {
     }
 
     pub(crate) fn schedule(&self) -> Arc<Schedule> {
-        self.schedule.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.schedule.read().clone()
     }
 
     /// Clears the prefix cache and the stats, and replaces the schedule.
     pub(crate) fn restart(&self, schedule: Schedule) {
-        *self.schedule.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(schedule);
-        *self.cache.lock().unwrap_or_else(PoisonError::into_inner) = PrefixCache::default();
+        *self.schedule.write() = Arc::new(schedule);
+        *self.cache.lock() = PrefixCache::default();
         self.stats.reset();
     }
 }

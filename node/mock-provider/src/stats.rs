@@ -1,11 +1,12 @@
 //! Counts requests and tokens as they are produced. Tests compare a gateway's ledger with these counts.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Uri, Version};
+use parking_lot::{Mutex, RwLock};
 use serde_json::{Map, Value, json};
 
 use super::bill::Meter;
@@ -73,7 +74,7 @@ impl Stats {
     }
 
     pub(crate) fn record(&self, request: Arc<RecordedRequest>) {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         if recent.len() == MAX_RECORDED_REQUESTS {
             recent.pop_front();
         }
@@ -83,12 +84,12 @@ impl Stats {
     /// Clears all counters and recorded requests. In-flight requests keep updating counters that are no longer
     /// reported.
     pub(crate) fn reset(&self) {
-        self.models.write().unwrap_or_else(PoisonError::into_inner).clear();
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.models.write().clear();
+        self.recent.lock().clear();
     }
 
     pub(crate) fn to_json(&self) -> Value {
-        let models = self.models.read().unwrap_or_else(PoisonError::into_inner);
+        let models = self.models.read();
         let mut total = BTreeMap::from(Counts::default().list());
         let mut by_model = Map::new();
         for (name, counts) in models.iter() {
@@ -102,17 +103,17 @@ impl Stats {
     }
 
     pub(crate) fn requests_to_json(&self) -> Value {
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.recent.lock();
         let requests: Vec<Value> = recent.iter().map(|request| request.to_json()).collect();
         json!({"requests": requests})
     }
 
     fn counts(&self, model: &str) -> Arc<Counts> {
         let known = |models: &BTreeMap<String, Arc<Counts>>| models.get(model).cloned();
-        if let Some(counts) = known(&self.models.read().unwrap_or_else(PoisonError::into_inner)) {
+        if let Some(counts) = known(&self.models.read()) {
             return counts;
         }
-        let mut models = self.models.write().unwrap_or_else(PoisonError::into_inner);
+        let mut models = self.models.write();
         let name = if models.len() < MAX_MODELS || models.contains_key(model) { model } else { OTHERS };
         models.entry(name.to_owned()).or_default().clone()
     }

@@ -1,7 +1,6 @@
 //! Applies `--rate-limit` to a request, and writes the vendor's headers.
 
 use std::fmt::Display;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -41,7 +40,7 @@ pub(crate) fn apply(
         duration_ms: millis(duration),
     };
 
-    let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut limiter = limiter.lock();
     let result = limiter.arrive(demand, millis(server.started.elapsed()));
     let vendor = limiter.vendor();
 

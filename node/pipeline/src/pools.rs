@@ -7,10 +7,11 @@
 
 use std::fmt;
 use std::hash::BuildHasher as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use hashbrown::{DefaultHashBuilder, HashMap};
+use parking_lot::Mutex;
 use tollgate_identity::share::is_fair_share;
 use tollgate_runtime::compute::Owner;
 
@@ -245,7 +246,7 @@ impl Principals {
     pub(crate) fn get(&self, name: &str) -> Principal {
         // Any byte of the hash can choose the shard.
         let index = usize::from(self.hasher.hash_one(name).to_le_bytes()[3]) % SHARDS;
-        let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shard = self.shards[index].lock();
         if let Some(principal) = shard.get(name) {
             return principal.clone();
         }
@@ -340,7 +341,7 @@ mod tests {
         let principals = Principals::default();
         let _held = pool.take(Some(&principals.get("busy"))).unwrap();
         (0..100_000).for_each(|number| drop(principals.get(&number.to_string())));
-        assert!(principals.shards.iter().all(|shard| shard.lock().unwrap().len() < 100));
+        assert!(principals.shards.iter().all(|shard| shard.lock().len() < 100));
         assert!(pool.take(Some(&principals.get("busy"))).is_err(), "what it holds is remembered");
     }
 }

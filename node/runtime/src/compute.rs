@@ -16,9 +16,10 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Waker};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
@@ -255,7 +256,7 @@ impl Drop for Job {
 
 fn backlogs() -> MutexGuard<'static, BTreeMap<QueueId, Backlog>> {
     static BACKLOGS: Mutex<BTreeMap<QueueId, Backlog>> = Mutex::new(BTreeMap::new());
-    BACKLOGS.lock().unwrap_or_else(PoisonError::into_inner)
+    BACKLOGS.lock()
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};
-use std::sync::{Mutex, PoisonError};
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
 use metrics::Label;
+use parking_lot::Mutex;
 use tollgate_identity::consumer::Consumer;
 use tollgate_identity::share::is_fair_share;
 
@@ -149,7 +149,7 @@ impl ExtraLabels {
             return values.into();
         }
 
-        let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut admitted = self.admitted.lock();
         let consumer = context.consumer.as_ref().map_or("", Consumer::name);
         let hash = |values: &str| self.hasher.hash_one((built_in, values));
         if admitted.try_add(hash(values), consumer, ChosenBy::Client) {

@@ -4,13 +4,14 @@
 //! request. When a buffer is full, lines are dropped and counted.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, SyncSender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
 use metrics::Counter;
+use parking_lot::Mutex;
 use tollgate_runtime::workers::PerWorker;
 
 /// The max wait for a flush, in case the log's reader is stuck.
@@ -76,7 +77,7 @@ impl LineLog {
             Mode::Batched => buffers.local(),
             Mode::Ordered => buffers.all().next().expect("there is at least one core"),
         };
-        let mut buffer = lock(buffer);
+        let mut buffer = buffer.lock();
         let was_empty = buffer.is_empty();
         let result = append(&mut buffer, MAX_BUFFER_BYTES, format);
         drop(buffer);
@@ -94,7 +95,7 @@ impl LineLog {
     /// Waits for a short time until the buffered lines are written.
     pub(crate) fn flush(&self) -> Result<(), FlushTimeout> {
         let (done, is_done) = mpsc::sync_channel(1);
-        lock(&self.shared.flushes).push(done);
+        self.shared.flushes.lock().push(done);
         self.wake();
         is_done.recv_timeout(FLUSH_TIMEOUT).map_err(|_| FlushTimeout)
     }
@@ -114,10 +115,10 @@ impl Shared {
         while !is_closed {
             thread::park();
             is_closed = self.is_closed.load(Ordering::Acquire);
-            let flushes = std::mem::take(&mut *lock(&self.flushes));
+            let flushes = std::mem::take(&mut *self.flushes.lock());
             for buffer in self.buffers.all() {
                 // The buffer is exchanged for an empty one, so that workers do not have to grow a new one.
-                std::mem::swap(&mut *lock(buffer), &mut lines);
+                std::mem::swap(&mut *buffer.lock(), &mut lines);
                 if write(&lines).is_err() {
                     self.dropped.increment(memchr::memchr_iter(b'\n', &lines).count() as u64);
                 }
@@ -132,10 +133,6 @@ impl Shared {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The line does not fit in the buffer.

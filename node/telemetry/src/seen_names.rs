@@ -1,8 +1,8 @@
 //! Bounds the names that appear in logs and metric labels although clients or backends choose them.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tollgate_crds::ResourceName;
 
 const MAX_NAMES: usize = 1_000;
@@ -27,7 +27,7 @@ impl SeenNames {
     /// Remembers the name, if there is room for it.
     pub(super) fn insert(&self, backend: &ResourceName, name: &str) -> Seen {
         let key = format!("{backend} {name}");
-        let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.0.lock();
         if names.len() >= MAX_NAMES && !names.contains(&key) {
             return Seen::OverLimit;
         }

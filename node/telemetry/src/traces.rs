@@ -5,10 +5,11 @@ mod collector;
 mod content;
 mod span;
 
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 use tollgate_runtime::threads::{self, SpawnError};
 
 use self::collector::{Collector, CollectorError, ExportError, Settings, SettingsError};
@@ -135,7 +136,7 @@ impl TraceExporter {
 
     pub(super) fn record(&self, ids: &SpanIds, context: &RequestContext) {
         let span = Span::new(*ids, context);
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         if queue.len() < MAX_QUEUED_SPANS {
             queue.push(span);
         } else {
@@ -155,9 +156,8 @@ impl TraceExporter {
 
     /// Sends all queued spans in batches. After a failure, that batch and the later ones are dropped.
     fn export(&self) -> Result<(), ExportError> {
-        let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut spans =
-            std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
+        let _guard = self.export_lock.lock();
+        let mut spans = std::mem::take(&mut *self.queue.lock()).into_iter();
         loop {
             let unsent = spans.len();
             if unsent == 0 {

@@ -41,13 +41,13 @@ struct Received {
 
 /// Sends requests to the running nodes until there are none.
 async fn client(
-    nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>,
+    nodes: Arc<parking_lot::Mutex<Vec<tollgate_harness::Client>>>,
     first: u64,
     received: Arc<Received>,
 ) {
     for turn in first.. {
         let node = {
-            let nodes = nodes.lock().expect("nobody panics with it");
+            let nodes = nodes.lock();
             if nodes.is_empty() {
                 return;
             }
@@ -79,7 +79,7 @@ async fn repeatedly_killed_nodes_report_all_usage() {
         .await;
     }
     let clients_of = |cluster: &Cluster| cluster.running().map(|node| node.client).collect::<Vec<_>>();
-    let nodes = Arc::new(std::sync::Mutex::new(clients_of(&cluster)));
+    let nodes = Arc::new(parking_lot::Mutex::new(clients_of(&cluster)));
     let received = Arc::new(Received::default());
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
@@ -90,12 +90,12 @@ async fn repeatedly_killed_nodes_report_all_usage() {
         until("answers", async || (received.responses.load(Ordering::Relaxed) >= enough).then_some(())).await;
         let index = usize::try_from(kill).expect("few") % 3;
         cluster.kill(index);
-        *nodes.lock().expect("nobody panics with it") = clients_of(&cluster);
+        *nodes.lock() = clients_of(&cluster);
         cluster.restart(index).await;
-        *nodes.lock().expect("nobody panics with it") = clients_of(&cluster);
+        *nodes.lock() = clients_of(&cluster);
     }
     // Aborted clients would be charged estimates, which can exceed what the provider has produced.
-    nodes.lock().expect("nobody panics with it").clear();
+    nodes.lock().clear();
     clients.join_all().await;
 
     let produced = mock_provider.total().await;

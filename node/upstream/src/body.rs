@@ -5,12 +5,13 @@
 //! replays the kept chunks, and then continues with the rest of the stream.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tollgate_api::edit::Segments;
 
@@ -87,12 +88,12 @@ impl UpstreamBody {
 
     /// Makes the body set `was_sent` when a chunk of it is sent.
     pub(crate) fn report_to(&self, was_sent: &Arc<AtomicBool>) {
-        lock(&self.shared).was_sent = Some(Arc::clone(was_sent));
+        self.shared.lock().was_sent = Some(Arc::clone(was_sent));
     }
 
     /// Ends all earlier readers. Returns a new one, or `None` if the start of the body is gone.
     pub(crate) fn reader(&self) -> Option<BodyReader> {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         shared.readers += 1;
         let can_replay = shared.room.is_some();
         can_replay.then(|| BodyReader {
@@ -154,7 +155,7 @@ impl Body for BodyReader {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         let this = self.get_mut();
-        let mut shared = lock(&this.shared);
+        let mut shared = this.shared.lock();
         if shared.readers != this.number {
             return Poll::Ready(Some(Err("the request was sent again".into())));
         }
@@ -175,7 +176,7 @@ impl Body for BodyReader {
     }
 
     fn is_end_stream(&self) -> bool {
-        let shared = lock(&self.shared);
+        let shared = self.shared.lock();
         let has_rest = match &shared.rest {
             None => false,
             Some(Stream::Client(body)) => !body.is_end_stream(),
@@ -187,10 +188,6 @@ impl Body for BodyReader {
     fn size_hint(&self) -> SizeHint {
         self.remaining_bytes.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
-}
-
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@
 //! Each attempt at the address gets an [`Observation`], through which it reports its first output and its outcome.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tollgate_routing::health::{AddressHealth, Outcome, Request, Ticket};
 use tollgate_routing::stable_hash;
 
@@ -55,7 +56,7 @@ impl Monitor {
     pub fn with<T>(&self, action: impl FnOnce(&mut AddressHealth, u64) -> T) -> T {
         static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
         let now_ms = u64::try_from(EPOCH.elapsed().as_millis()).unwrap_or(u64::MAX);
-        action(&mut lock(&self.health), now_ms)
+        action(&mut self.health.lock(), now_ms)
     }
 
     /// Starts an attempt.
@@ -109,8 +110,4 @@ impl Drop for Observation {
     fn drop(&mut self) {
         self.end(Outcome::Abandoned);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,9 +4,9 @@
 //! While no model is paused, a lookup takes no lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
 
 use hashbrown::HashMap;
+use parking_lot::RwLock;
 
 /// The max number of entries. A limit is needed because clients choose the model names.
 const MAX_MODELS: usize = 256;
@@ -25,7 +25,7 @@ pub struct Pauses {
 impl Pauses {
     /// Pauses a model, unless the table is full of running pauses.
     pub fn pause(&self, model: &str, now_ms: u64, pause_ms: u64) {
-        let mut by_model = self.by_model.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_model = self.by_model.write();
         if by_model.len() >= MAX_MODELS && !by_model.contains_key(model) {
             by_model.retain(|_, until_ms| *until_ms > now_ms);
             if by_model.len() >= MAX_MODELS {
@@ -42,7 +42,7 @@ impl Pauses {
         if self.longest_ms(now_ms) == 0 {
             return 0;
         }
-        let by_model = self.by_model.read().unwrap_or_else(PoisonError::into_inner);
+        let by_model = self.by_model.read();
         by_model.get(model).map_or(0, |until_ms| until_ms.saturating_sub(now_ms))
     }
 

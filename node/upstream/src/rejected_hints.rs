@@ -5,9 +5,10 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::model_rules::Hints;
 
@@ -42,7 +43,7 @@ impl RejectedHints {
     /// The hints to remove from requests of this kind.
     pub fn of(&self, request: RequestKind<'_>, now_ms: u64) -> Hints {
         let Some(entries) = self.0.get() else { return Hints::NONE };
-        let mut entries = entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = entries.lock();
         match entries.get(&request.key()) {
             Some(rejection) if now_ms < rejection.until_ms => rejection.hints,
             Some(_) | None => Hints::NONE,
@@ -54,7 +55,7 @@ impl RejectedHints {
         let rejection =
             Rejection { hints: hints.union(self.of(request, now_ms)), until_ms: now_ms + LIFETIME_MS };
         let entries = self.0.get_or_init(|| Mutex::new(LruCache::new(MAX_ENTRIES)));
-        entries.lock().unwrap_or_else(PoisonError::into_inner).put(request.key(), rejection);
+        entries.lock().put(request.key(), rejection);
     }
 }
 

@@ -1,7 +1,8 @@
 //! A credential is renewed by one request at a time and is used only until it expires.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -44,7 +45,7 @@ fn renewal(issuer: &Arc<FakeIssuer>, life: Option<Duration>) -> Renewal<u64> {
     let issuer = Arc::clone(issuer);
     Renewal::start("test".to_owned(), &Handle::current(), move || {
         let number = issuer.requests.fetch_add(1, Ordering::SeqCst) + 1;
-        let refuses = *issuer.refuses.lock().unwrap();
+        let refuses = *issuer.refuses.lock();
         async move {
             match refuses {
                 Some(reason) => Err(reason.to_owned()),
@@ -68,7 +69,7 @@ async fn a_credential_is_used_until_expiry_while_renewal_fails() {
     let issuer = Arc::new(FakeIssuer::default());
     let renewal = renewal(&issuer, Some(Duration::from_millis(600)));
     assert_eq!(renewal.current().await, Ok(1));
-    *issuer.refuses.lock().unwrap() = Some("closed");
+    *issuer.refuses.lock() = Some("closed");
     let begun = Instant::now();
     let reason = loop {
         let age = begun.elapsed(); // Read before the call, so that a stall cannot fail the test.
@@ -79,7 +80,7 @@ async fn a_credential_is_used_until_expiry_while_renewal_fails() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
     assert_eq!(reason, "closed");
-    *issuer.refuses.lock().unwrap() = None;
+    *issuer.refuses.lock() = None;
     let found = timeout(WAIT_TIMEOUT, async {
         loop {
             if let Ok(value) = renewal.current().await {

@@ -4,8 +4,8 @@
 //! them. Each reload fills new caches, and reuses entries from the previous ones. The new caches then replace the
 //! previous ones, which drops every entry that the configuration no longer uses.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use hashbrown::HashMap;
 use http::uri::{Authority, Scheme};
@@ -51,10 +51,10 @@ impl Upstreams {
         snapshot: &Snapshot,
     ) -> (HashMap<ResourceName, Arc<Upstream>>, Vec<UnusableBackend>) {
         // All caches stay locked until they are replaced.
-        let mut clients = lock(&self.clients);
-        let mut monitors = lock(&self.monitors);
-        let mut auth = lock(&self.auth_cache);
-        let mut capabilities = lock(&self.capabilities);
+        let mut clients = self.clients.lock();
+        let mut monitors = self.monitors.lock();
+        let mut auth = self.auth_cache.lock();
+        let mut capabilities = self.capabilities.lock();
         let previous = PreviousCaches {
             clients: &clients,
             monitors: &monitors,
@@ -76,7 +76,7 @@ impl Upstreams {
 
         self.pools.retain(&snapshot.backends);
         let probers = checks::start(snapshot, &resolved, &self.runtime);
-        *lock(&self.probers) = probers;
+        *self.probers.lock() = probers;
 
         let new = reload.new;
         *clients = new.clients;
@@ -197,8 +197,4 @@ fn authority(backend: &Backend, address: &crds::Endpoint) -> Result<Authority, S
         crds::Endpoint::Unix { .. } => "localhost".to_owned(),
     };
     Authority::try_from(text.as_str()).map_err(|error| format!("invalid address {text}: {error}"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,9 +3,8 @@
 //! Such a provider counts a request's *output cap* (`max_tokens`) toward the limit, however little is generated. A cap
 //! that the gateway adds to a request must therefore be small enough, or the provider would refuse the request.
 
-use std::sync::{PoisonError, RwLock};
-
 use hashbrown::HashMap;
+use parking_lot::RwLock;
 
 const MINUTE_MS: u64 = 60_000;
 /// Higher limits are not stored, because any output cap is small compared with them.
@@ -46,7 +45,7 @@ impl TokenLimits {
         if stated.limit > LARGEST_TIGHT_LIMIT {
             return;
         }
-        let mut by_model = self.by_model.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_model = self.by_model.write();
         if let Some(known) = by_model.get_mut(model) {
             *known = (stated, now_ms);
             return;
@@ -59,7 +58,7 @@ impl TokenLimits {
 
     /// The limit of a model, with what has refilled since it was stated. It is forgotten after an hour.
     pub fn get(&self, model: &str, now_ms: u64) -> Option<TokenLimit> {
-        let by_model = self.by_model.read().unwrap_or_else(PoisonError::into_inner);
+        let by_model = self.by_model.read();
         let &(TokenLimit { limit, remaining }, stated_ms) = by_model.get(model)?;
         let age_ms = now_ms.saturating_sub(stated_ms);
         if age_ms > 60 * MINUTE_MS {

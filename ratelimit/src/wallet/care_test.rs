@@ -164,7 +164,7 @@ fn local_bucket_is_kept_while_its_lease_request_is_in_flight() {
     let batch = wallet.poll(pair.now()).expect("somebody waits");
     wallet.cancel(ticket);
     drop(first);
-    lock(&wallet.reporter).sweep(64);
+    wallet.reporter.lock().sweep(64);
     let second = wallet.local_bucket(&named("second"), &terms(Enforcement::Strict)).unwrap();
     let response = pair.respond(batch);
     drop(wallet.handle(&response, pair.now()));
@@ -177,7 +177,7 @@ fn only_unused_local_buckets_are_evicted() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
     let known = || wallet.stats().local_buckets;
-    let sweep = || (0..3).for_each(|_| lock(&wallet.reporter).sweep(64));
+    let sweep = || (0..3).for_each(|_| wallet.reporter.lock().sweep(64));
     let before = known();
     let kept = wallet.local_bucket(&named("kept"), &terms(Enforcement::Strict)).unwrap();
     drop(wallet.local_bucket(&named("unused"), &terms(Enforcement::Strict)).unwrap());

@@ -6,7 +6,9 @@
 //!
 //! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::Mutex;
 
 use super::balance::{Balance, Paid, Taken, Usable};
 use super::denial::{DenialQuery, Denials, Denied};
@@ -14,7 +16,7 @@ use super::expected_growth::StreamDemand;
 use super::lease_use::LeaseUse;
 use super::refused::RefusalReason;
 use super::shared::SharedState;
-use super::sync::{AtomicBool, AtomicU64, Ordering, Swap, lock};
+use super::sync::{AtomicBool, AtomicU64, Ordering, Swap};
 use crate::budget::{BucketName, Budget, Enforcement};
 use crate::fault::{self, PlantedFault};
 use crate::quota_state::command::LeaseId;
@@ -176,7 +178,7 @@ impl LocalBucket {
 
     /// The budget's terms.
     pub fn terms(&self) -> Terms {
-        lock(&self.terms).clone()
+        self.terms.lock().clone()
     }
 
     /// Whether the budget limits concurrency.
@@ -186,15 +188,15 @@ impl LocalBucket {
 
     /// The budget's limit per window.
     pub(super) fn limit(&self) -> Amount {
-        lock(&self.terms).limit
+        self.terms.lock().limit
     }
 
     pub(super) fn refill(&self) -> Refill {
-        lock(&self.terms).refill
+        self.terms.lock().refill
     }
 
     pub(super) fn idle_ms(&self) -> Option<u64> {
-        lock(&self.terms).idle_ms
+        self.terms.lock().idle_ms
     }
 
     /// The amount that can be reserved now without asking the leader.
@@ -258,7 +260,7 @@ impl LocalBucket {
     }
 
     pub(super) fn set_terms(&self, terms: &Terms) {
-        *lock(&self.terms) = terms.clone();
+        *self.terms.lock() = terms.clone();
     }
 
     /// Creates a balance that has no lease yet.
@@ -320,30 +322,30 @@ impl LocalBucket {
             return None;
         }
         let limit = self.limit();
-        lock(&self.denials).lookup(query, limit, now)
+        self.denials.lock().lookup(query, limit, now)
     }
 
     /// Whether the leader has recently denied a lease request, other than for exceeding the bucket's capacity.
     pub(super) fn has_denials(&self, now: NodeTime) -> bool {
-        self.is_denied.load(Ordering::Acquire) && lock(&self.denials).has_any(now)
+        self.is_denied.load(Ordering::Acquire) && self.denials.lock().has_any(now)
     }
 
     /// Caches a denial until `forget_at`.
     pub(super) fn deny(&self, query: DenialQuery, reason: Denied, forget_at: NodeTime, now: NodeTime) {
-        lock(&self.denials).add(query, reason, forget_at, now);
+        self.denials.lock().add(query, reason, forget_at, now);
         self.is_denied.store(true, Ordering::Release);
     }
 
     /// Updates the cached denials after the leader has granted `need`, the amount that a waiting request lacked.
     pub(super) fn granted(&self, need: Amount, now: NodeTime) {
-        let mut denials = lock(&self.denials);
+        let mut denials = self.denials.lock();
         denials.granted(need, now);
         self.is_denied.store(!denials.is_empty(), Ordering::Release);
     }
 
     pub(super) fn clear_denials(&self) {
         self.is_denied.store(false, Ordering::Release);
-        *lock(&self.denials) = Denials::default();
+        *self.denials.lock() = Denials::default();
     }
 }
 

@@ -56,7 +56,7 @@
 //! let (sender, receiver) = mpsc::channel(); // A server would use an async oneshot channel.
 //! assert!(wallet.reserve(&parts, now).is_err_and(|refused| refused.reason.needs_lease()));
 //! let enqueued = wallet.enqueue_with(&parts, now.plus(250), now, |ticket| {
-//!     waiting.lock().expect("no panic").insert(ticket, sender);
+//!     waiting.lock().insert(ticket, sender);
 //! });
 //! assert!(matches!(enqueued, Enqueued::Pending(_)));
 //!
@@ -68,7 +68,7 @@
 //!     responses.iter().for_each(|response| results.extend(wallet.handle(response, now)));
 //! }
 //! for done in results {
-//!     if let Some(sender) = waiting.lock().expect("no panic").remove(&done.ticket) {
+//!     if let Some(sender) = waiting.lock().remove(&done.ticket) {
 //!         let _ = sender.send(done.result); // If the receiver is gone, the reservation is released.
 //!     }
 //! }
@@ -89,7 +89,7 @@ mod reservation;
 mod shared;
 pub mod sync;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 pub use balance::Paid;
 pub use expected_growth::ExpectedGrowth;
@@ -104,9 +104,9 @@ use crate::quota_state::outcome::{BatchResponse, LeaseNotification};
 use crate::quota_state::rows::{LedgerRoom, RowKey};
 use crate::time::{NodeTime, Timestamp};
 use local_bucket::Precedence;
+use parking_lot::Mutex;
 use reporter::{LARGE_BACKLOG_ROWS, Reporter};
 use shared::SharedState;
-use sync::lock;
 
 /// Min time before a lease is requested again.
 /// Larger: a request waits after the amount has come back. Smaller: retries flood a nearby leader.
@@ -151,19 +151,19 @@ impl Wallet {
     /// after [`Wallet::resume`].
     pub fn without_session() -> Arc<Self> {
         let wallet = Self::new(SessionId::PENDING);
-        lock(&wallet.reporter).mark_lost();
+        wallet.reporter.lock().mark_lost();
         wallet
     }
 
     /// Returns the local bucket for `name`, creating it if needed. Callers should keep it for later requests.
     pub fn local_bucket(&self, name: &BucketName, terms: &Terms) -> Result<Arc<LocalBucket>, WalletFull> {
-        lock(&self.reporter).local_bucket(name, terms)
+        self.reporter.lock().local_bucket(name, terms)
     }
 
     /// Whether a new request may add a row like `key` to the unreported usage. Callers ask before `reserve`, which
     /// bounds the wallet's memory. Costs one atomic load unless there is nearly no room.
     pub fn has_room_for(&self, key: &RowKey) -> bool {
-        self.shared.backlog_rows() < LARGE_BACKLOG_ROWS as u64 || lock(&self.reporter).has_room_for(key)
+        self.shared.backlog_rows() < LARGE_BACKLOG_ROWS as u64 || self.reporter.lock().has_room_for(key)
     }
 
     /// Reserves all parts or nothing. Takes no lock, sends no message, and does not allocate for up to four parts.
@@ -190,17 +190,17 @@ impl Wallet {
         now: NodeTime,
         on_ticket: impl FnOnce(Ticket),
     ) -> Enqueued {
-        lock(&self.reporter).enqueue(parts, deadline, now, on_ticket)
+        self.reporter.lock().enqueue(parts, deadline, now, on_ticket)
     }
 
     /// Whether a request is still in the queue. It leaves the queue before the caller delivers its `WaitResult`.
     pub fn is_queued(&self, ticket: Ticket) -> bool {
-        lock(&self.reporter).is_queued(ticket)
+        self.reporter.lock().is_queued(ticket)
     }
 
     /// Removes a waiting request from the queue.
     pub fn cancel(&self, ticket: Ticket) {
-        lock(&self.reporter).cancel(ticket);
+        self.reporter.lock().cancel(ticket);
     }
 
     /// Whether polling now instead of at the next interval would shorten a wait. Costs one atomic load.
@@ -210,7 +210,7 @@ impl Wallet {
 
     /// The batch to send to the leader now. `None` while a batch is in flight, or if there is nothing to report.
     pub fn poll(&self, now: NodeTime) -> Option<Batch> {
-        lock(&self.reporter).poll(now)
+        self.reporter.lock().poll(now)
     }
 
     /// Adds urgent requests for first leases to the batch from `poll`, and returns the batch if it has grown.
@@ -218,38 +218,38 @@ impl Wallet {
     /// The caller flushes the journal between `poll` and sending the batch. Requests that arrive during that flush
     /// would otherwise wait for the next batch and its flush. Call this only before the batch is first sent.
     pub fn amend(&self, now: NodeTime) -> Option<Batch> {
-        lock(&self.reporter).amend(now)
+        self.reporter.lock().amend(now)
     }
 
     /// Applies the leader's response, and returns the results of the waits that have ended. A duplicate, or a response
     /// for another session, is ignored.
     pub fn handle(&self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
-        lock(&self.reporter).handle(response, now)
+        self.reporter.lock().handle(response, now)
     }
 
     /// Applies a notification from the leader.
     pub fn notify(&self, notification: &LeaseNotification, now: NodeTime) {
-        lock(&self.reporter).notify(notification, now);
+        self.reporter.lock().notify(notification, now);
     }
 
     /// Processes deadlines, window ends and idle leases. Returns the results of the waits that have ended.
     pub fn tick(&self, now: NodeTime) -> Vec<WaitResult> {
-        lock(&self.reporter).tick(now)
+        self.reporter.lock().tick(now)
     }
 
     /// Evicts a few local buckets that have no lease and that no caller refers to, such as those of past users.
     pub fn sweep(&self) {
-        lock(&self.reporter).sweep_on_tick();
+        self.reporter.lock().sweep_on_tick();
     }
 
     /// Sets when the wallet sends heartbeats.
     pub fn set_heartbeats(&self, heartbeats: Heartbeats) {
-        lock(&self.reporter).set_heartbeats(heartbeats);
+        self.reporter.lock().set_heartbeats(heartbeats);
     }
 
     /// Tells the wallet whether the ledger has room. While it is scarce, the wallet keeps its rows.
     pub fn set_ledger_room(&self, room: LedgerRoom) {
-        lock(&self.reporter).ledger_room = room;
+        self.reporter.lock().ledger_room = room;
     }
 
     /// Enables or disables shares for buckets that refill within seconds. They pay off if the cluster spans regions.
@@ -290,27 +290,27 @@ impl Wallet {
     /// Begins the shutdown: refuses new reservations, and gives each lease back to the leader once its open
     /// reservations have ended. Returns the results of the requests that were still waiting.
     pub fn drain(&self, now: NodeTime) -> Vec<WaitResult> {
-        lock(&self.reporter).drain(now)
+        self.reporter.lock().drain(now)
     }
 
     /// Whether everything has been reported, so that the session can be closed.
     pub fn drained(&self) -> bool {
-        lock(&self.reporter).drained()
+        self.reporter.lock().drained()
     }
 
     /// Whether the leader no longer knows the session. All leases are then gone, and a new session is needed.
     pub fn session_is_lost(&self) -> bool {
-        lock(&self.reporter).is_lost()
+        self.reporter.lock().is_lost()
     }
 
     /// Continues under a new session after one was lost. Unreported rows are kept, but leases are not.
     pub fn resume(&self, session: SessionId, now: NodeTime) {
-        lock(&self.reporter).resume(session, now);
+        self.reporter.lock().resume(session, now);
     }
 
     /// Statistics for metrics and invariant checks.
     pub fn stats(&self) -> Stats {
-        lock(&self.reporter).stats()
+        self.reporter.lock().stats()
     }
 }
 

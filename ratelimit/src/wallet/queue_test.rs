@@ -97,7 +97,7 @@ fn waiter_is_registered_before_any_response() {
     let mut registered = None;
     let enqueued = pair.wallets[0].enqueue_with(&parts, pair.now().plus(250), pair.now(), |ticket| {
         registered = Some(ticket);
-        assert!(pair.wallets[0].reporter.try_lock().is_err(), "nobody can be answered yet");
+        assert!(pair.wallets[0].reporter.try_lock().is_none(), "nobody can be answered yet");
     });
     assert!(matches!(enqueued, Enqueued::Pending(ticket) if Some(ticket) == registered));
     pair.wallets[0].cancel(registered.expect("it waits"));

@@ -10,13 +10,14 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::balance::ReportUrgency;
-use super::sync::{AtomicBool, AtomicU64, Ordering, lock};
+use super::sync::{AtomicBool, AtomicU64, Ordering};
 use crate::quota_state::rows::{Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
 
@@ -107,25 +108,25 @@ impl SharedState {
 
     /// Ends a reservation and adds its usage to a row.
     pub(super) fn record(&self, id: u64, key: Arc<RowKey>, row: &Row) {
-        let mut usage = lock(&self.stripe(id % STRIPES).usage);
+        let mut usage = self.stripe(id % STRIPES).usage.lock();
         usage.ended += 1;
         usage.rows.entry(key).or_default().merge(row);
     }
 
     /// Ends a reservation that cost nothing or was merged into another.
     pub(super) fn end(&self, id: u64) {
-        lock(&self.stripe(id % STRIPES).usage).ended += 1;
+        self.stripe(id % STRIPES).usage.lock().ended += 1;
     }
 
     /// Whether rows should be sent now, ahead of their own interval. That is cheap if there are few, and keeps the
     /// stripes small if there are very many.
     pub(super) fn should_report_rows(&self) -> bool {
-        let rows: usize = self.stripes.iter().map(|stripe| lock(&stripe.usage).rows.len()).sum();
+        let rows: usize = self.stripes.iter().map(|stripe| stripe.usage.lock().rows.len()).sum();
         rows <= FEW_ROWS || self.has_large_stripe()
     }
 
     pub(super) fn has_large_stripe(&self) -> bool {
-        self.stripes.iter().any(|stripe| lock(&stripe.usage).rows.len() >= LARGE_STRIPE_ROWS)
+        self.stripes.iter().any(|stripe| stripe.usage.lock().rows.len() >= LARGE_STRIPE_ROWS)
     }
 
     /// Moves all rows into `sums`.
@@ -133,7 +134,7 @@ impl SharedState {
         for stripe in &self.stripes {
             // Hold the lock only to swap in an empty map of the same size.
             let rows = {
-                let rows = &mut lock(&stripe.usage).rows;
+                let rows = &mut stripe.usage.lock().rows;
                 let capacity = rows.len();
                 mem::replace(rows, HashMap::with_capacity_and_hasher(capacity, FixedState::default()))
             };
@@ -154,7 +155,7 @@ impl SharedState {
     /// Whether rows are waiting to be collected, or open reservations may still produce some.
     pub(super) fn expects_rows(&self) -> bool {
         self.stripes.iter().any(|stripe| {
-            let usage = lock(&stripe.usage);
+            let usage = stripe.usage.lock();
             !usage.rows.is_empty() || usage.ended != stripe.started.load(Ordering::Acquire)
         })
     }
@@ -165,7 +166,7 @@ impl SharedState {
         let mut ended = 0;
         for stripe in &self.stripes {
             // Read `ended` first, so that it cannot exceed `started`.
-            ended += lock(&stripe.usage).ended;
+            ended += stripe.usage.lock().ended;
             started += stripe.started.load(Ordering::Acquire);
         }
         (started, ended)
@@ -183,29 +184,29 @@ impl SharedState {
             ReportUrgency::Soon => &self.spent_soon,
             ReportUrgency::Refill => &self.spent_shares,
         };
-        lock(list).push(local_bucket);
+        list.lock().push(local_bucket);
     }
 
     /// Lists a local bucket as having a low balance, which is urgent.
     pub(super) fn mark_low(&self, local_bucket: u32) {
-        lock(&self.low).push(local_bucket);
+        self.low.lock().push(local_bucket);
         self.set_urgent();
     }
 
     pub(super) fn take_spent(&self) -> Vec<u32> {
-        mem::take(&mut *lock(&self.spent))
+        mem::take(&mut *self.spent.lock())
     }
 
     pub(super) fn take_spent_soon(&self) -> Vec<u32> {
-        mem::take(&mut *lock(&self.spent_soon))
+        mem::take(&mut *self.spent_soon.lock())
     }
 
     pub(super) fn take_spent_shares(&self) -> Vec<u32> {
-        mem::take(&mut *lock(&self.spent_shares))
+        mem::take(&mut *self.spent_shares.lock())
     }
 
     pub(super) fn take_low(&self) -> Vec<u32> {
-        mem::take(&mut *lock(&self.low))
+        mem::take(&mut *self.low.lock())
     }
 
     /// Records that the cluster time is `at` at node time `now`. `None` stops the wallet from using shares.

@@ -6,14 +6,7 @@ pub(crate) use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 #[cfg(loom)]
 pub(crate) use loom::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use swap::Swap;
-
-/// Locks a mutex and ignores poisoning. The guarded data is consistent between any two statements.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 #[cfg(not(loom))]
 mod swap {

@@ -222,7 +222,7 @@ fn row() -> (RowKey, Row) {
 
 /// Checks I2 for every lease, and that the held amounts equal the open reservations.
 fn check(wallet: &Wallet, holds: &[WalletReservation]) {
-    let reporter = lock(&wallet.reporter);
+    let reporter = wallet.reporter.lock();
     let mut held = reporter.held();
     for part in holds.iter().flat_map(WalletReservation::reserved_parts).filter(|part| part.leased > 0) {
         let lease = part.lease.expect("what is leased has a number");

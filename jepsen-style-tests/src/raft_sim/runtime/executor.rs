@@ -8,11 +8,12 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
@@ -57,7 +58,7 @@ pub(super) fn run<T>(seed: u64, future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     let waker = with(|state| state.schedule(MAIN));
     loop {
-        let round = with(|state| take(&mut *state.ready.lock().unwrap_or_else(PoisonError::into_inner)));
+        let round = with(|state| take(&mut *state.ready.lock()));
         if round.is_empty() {
             // Nothing is ready, so time passes. The tasks whose timers fire make up the next round.
             let due = with(State::advance);
@@ -134,7 +135,7 @@ impl State {
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner).insert(self.id);
+        self.ready.lock().insert(self.id);
     }
 }
 

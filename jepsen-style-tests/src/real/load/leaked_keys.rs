@@ -1,10 +1,10 @@
 //! Keys that leak: an operator keeps creating and revoking them, and their holder keeps trying each at every node, from
 //! the deadline that its revocation has named for that node.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -60,7 +60,7 @@ async fn replace_keys(run: Run, revoked: &Mutex<Vec<RevokedKey>>) {
             let response = change_keys(node, json!({"consumer": LEAKED, "remove": name})).await;
             if response["revocation"]["committed"] == true {
                 let key = RevokedKey::new(run, secret, &response["revocation"]);
-                revoked.lock().unwrap_or_else(PoisonError::into_inner).push(key);
+                revoked.lock().push(key);
             }
         }
         sleep(KEY_INTERVAL).await;
@@ -79,7 +79,7 @@ async fn keep_trying(run: Run, node: usize, revoked: &Mutex<Vec<RevokedKey>>) ->
     let mut attempts = Vec::new();
     while run.is_active() {
         let sent_ms = run.clock.now_ms();
-        let chosen = choose(&revoked.lock().unwrap_or_else(PoisonError::into_inner), &name, sent_ms);
+        let chosen = choose(&revoked.lock(), &name, sent_ms);
         if let Some((secret, deadline_ms)) = chosen {
             let is_served =
                 matches!(send_with_key(node, &secret, "ample.revoked").await, RequestOutcome::Served(_));

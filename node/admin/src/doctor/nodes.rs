@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::json;
 use tollgate_admin_types::doctor::Check;
 use tollgate_cluster::member::Member;
@@ -67,7 +68,7 @@ impl Exposure {
 
     /// Reports a failed import of prices, but only on the leader.
     fn check_price_import(&self, node: &str, member: &Member) -> Option<Finding> {
-        let failure = self.price_import_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let failure = self.price_import_failure.lock();
         let reason = failure.as_deref()?;
         if !member.node.is_leader() {
             return None;

@@ -11,9 +11,9 @@ mod successors;
 mod target;
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyChangeResult};
 use tollgate_admin_types::resources::ChangeResult;
@@ -78,7 +78,7 @@ pub(super) async fn edit(
         }
         let (sources, outcome) =
             edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
-        *last.lock().unwrap_or_else(PoisonError::into_inner) = outcome;
+        *last.lock() = outcome;
         Ok(sources)
     };
 
@@ -90,7 +90,7 @@ pub(super) async fn edit(
         return Err(revocation::revoke_locally(&admin, local).await);
     }
     let Json(mut change) = result?;
-    let Outcome { added, warnings } = last.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let Outcome { added, warnings } = last.into_inner();
     change.warnings.extend(warnings);
 
     // Waiting for the other nodes also makes a new key work on all of them at once.

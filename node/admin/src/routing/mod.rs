@@ -6,8 +6,7 @@ mod editor;
 mod extended;
 mod table;
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::forms::FormResult;
 use tollgate_admin_types::routing::{ModelRouting, RoutingList, RoutingRequest, TargetStatus};
@@ -106,10 +105,10 @@ pub(super) async fn submit(
     let with_routes = |resources: &ResourceMap, snapshot: &Snapshot| {
         let mut editor = Editor::new(resources, snapshot);
         let mut written = form(resources, snapshot, &mut editor)?;
-        *warnings.lock().unwrap_or_else(PoisonError::into_inner) = editor.finish(&mut written);
+        *warnings.lock() = editor.finish(&mut written);
         Ok(written)
     };
     let Json(mut result) = forms::submit(admin, query, operator, &with_routes).await?;
-    result.change.warnings.extend(warnings.into_inner().unwrap_or_else(PoisonError::into_inner));
+    result.change.warnings.extend(warnings.into_inner());
     Ok(Json(result))
 }

@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,6 +16,7 @@ use openidconnect::{
     NonceVerifier, OAuth2TokenResponse as _, PkceCodeVerifier, ProviderMetadata, RedirectUrl, RefreshToken,
     RequestTokenError, Scope, SubjectIdentifier, TokenResponse as _, UserInfoClaims, core,
 };
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tollgate_admin_types::error::ApiError;
@@ -108,7 +108,7 @@ impl<'a> Provider<'a> {
 
     /// Like `discover`, but the keys may be out of date.
     pub(super) async fn cached(sign_in: &'a SignIn, cache: &DiscoveryCache) -> Result<Self, ApiError> {
-        let slot = || cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = || cache.0.lock();
         let known = slot()
             .clone()
             .filter(|(at, known)| at.elapsed() < CACHE_TTL && **known.issuer() == sign_in.issuer);

@@ -1,11 +1,11 @@
 //! Creates the personal Consumers of many users, and their first keys, from a CSV file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::teams::{ImportedUser, MAX_USER_FILE_BYTES, UsersForm, UsersResult};
@@ -76,12 +76,11 @@ pub(crate) async fn import_users(
             creates_keys: form.creates_keys,
         };
         let (written, outcome) = importer.import(&file.rows)?;
-        *last.lock().unwrap_or_else(PoisonError::into_inner) = outcome;
+        *last.lock() = outcome;
         Ok(written)
     };
     let Json(mut result) = forms::submit(&admin, uri.query(), &operator, &write).await?;
-    let Outcome { mut users, new_teams, spelling_warnings, left_behind } =
-        last.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let Outcome { mut users, new_teams, spelling_warnings, left_behind } = last.into_inner();
 
     result.change.warnings.extend(file.warnings);
     result.change.warnings.extend(spelling_warnings.into_iter().take(MAX_NAMED));

@@ -2,10 +2,11 @@
 //! the cost per node does not grow with the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -13,7 +14,6 @@ use crate::raft::reachability::{PING_INTERVAL, PING_TIMEOUT, Reachability};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::timing::Links;
 use crate::raft::types::Types;
-use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{Handlers, Lane, Method, Peers, Target, rtt};
 
@@ -32,14 +32,14 @@ impl Pings {
 
     /// The results so far.
     pub(crate) fn links(&self) -> Links {
-        let reachability = lock(&self.reachability).clone();
+        let reachability = self.reachability.lock().clone();
         Links { round_trip: self.peers.round_trips().farthest(), reachability }
     }
 
     /// Registers the handler for pings. Releases up to 0.3.0 ignore the content of its response.
     pub(super) fn serve(&self, handlers: &mut Handlers) {
         handlers.unary_with(Method::Ping, self.clone(), |pings, _caller, _empty| async move {
-            Ok(pack(&lock(&pings.reachability).cannot_call()))
+            Ok(pack(&pings.reachability.lock().cannot_call()))
         });
     }
 
@@ -55,7 +55,7 @@ impl Pings {
 
             // Dropping a `JoinSet` ends its tasks.
             running.retain(|voter, _| wanted.contains(voter));
-            lock(&self.reachability).retain(&voters);
+            self.reachability.lock().retain(&voters);
             self.peers.round_trips().retain(&voters);
             for voter in wanted {
                 running.entry(voter).or_insert_with_key(|(node, address)| {
@@ -80,6 +80,6 @@ impl Pings {
         }
         // The response of an older release is empty, which counts as being able to call everyone.
         let response = pong.map(|pong| unpack(&pong.body).unwrap_or_default());
-        lock(&self.reachability).record(voter.node, response);
+        self.reachability.lock().record(voter.node, response);
     }
 }

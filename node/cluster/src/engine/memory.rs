@@ -11,10 +11,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{LogEngine, Record, Slot, check_follows};
-use crate::sync::lock;
 
 /// A simulated disk that outlives its engines. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +57,7 @@ enum Change {
 impl MemoryDisk {
     /// Opens an engine on the disk's contents. Using two engines at the same time mixes their logs.
     pub fn open(&self) -> MemoryEngine {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let mut current = state.durable.clone();
         state.unsynced.iter().for_each(|change| current.apply(change));
         MemoryEngine { current, crashes_at_open: state.crashes, disk: self.clone(), failed: false }
@@ -64,12 +65,12 @@ impl MemoryDisk {
 
     /// The number of changes that a crash could lose. Each entry is one change.
     pub fn unsynced(&self) -> usize {
-        lock(&self.state).unsynced.len()
+        self.state.lock().unsynced.len()
     }
 
     /// Simulates a power loss. Only the first `kept` unsynced changes survive.
     pub fn crash(&self, kept: usize) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.make_durable(kept);
         state.unsynced.clear();
         state.crashes += 1;
@@ -80,13 +81,13 @@ impl MemoryDisk {
 
     /// Makes every later sync fail, as on a full or broken disk. Unsynced changes stay unsynced.
     pub fn fail(&self) {
-        lock(&self.state).failing = true;
+        self.state.lock().failing = true;
     }
 
     /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync. Has no
     /// effect unless the build has the feature `planted-faults`.
     pub fn acknowledge_before_durable(&self) {
-        lock(&self.state).acknowledged_early = crate::planted::COMPILED_IN.then_some(0);
+        self.state.lock().acknowledged_early = crate::planted::COMPILED_IN.then_some(0);
     }
 }
 
@@ -155,7 +156,7 @@ impl MemoryEngine {
     /// Locks the disk. Fails if it has crashed since this engine was opened, or if this engine has had an error. Reads
     /// call it only for that check, and drop the guard.
     fn lock_if_usable(&self) -> io::Result<MutexGuard<'_, DiskState>> {
-        let state = lock(&self.disk.state);
+        let state = self.disk.state.lock();
         if state.crashes != self.crashes_at_open {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the simulated machine has crashed"));
         }

@@ -3,14 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::tail::Tail;
 use super::writer::SyncCallback;
 use super::{LogEngine, Record, Slot};
-use crate::sync::lock;
 
 /// Queue capacity: one unit per job plus one per KiB of entries. Small enough that all queued entries fit in the tail
 /// cache.
@@ -83,7 +82,7 @@ impl Queue {
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         // No code under this lock can panic in the middle of an update.
-        lock(&self.state)
+        self.state.lock()
     }
 
     /// Locks the state. Fails if the log is closed or has failed.

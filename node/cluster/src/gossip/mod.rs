@@ -60,7 +60,6 @@ use tokio::task::JoinHandle;
 use tollgate_ratelimit::time::NodeTime;
 
 use crate::clock;
-use crate::sync::lock;
 pub use arrivals::Protocol;
 use decrypt::DropReason;
 use encrypt::Keyring;
@@ -254,12 +253,12 @@ impl Gossip {
 
     /// The nodes whose gossip arrives only through a tunnel.
     pub(crate) fn tunnelled(&self) -> Vec<NodeId> {
-        lock(&self.stats.arrivals).tunnelled(clock::now())
+        self.stats.arrivals.lock().tunnelled(clock::now())
     }
 
     /// Whether a datagram of `node` has arrived over UDP at `since` or later.
     pub(crate) fn has_udp_since(&self, node: NodeId, since: NodeTime) -> bool {
-        lock(&self.stats.arrivals).has_udp_since(node, since)
+        self.stats.arrivals.lock().has_udp_since(node, since)
     }
 
     /// Gossips once with each of these addresses.

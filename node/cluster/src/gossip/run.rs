@@ -24,7 +24,6 @@ use super::throttle::{HeartbeatTracker, Throttle};
 use super::tunnels;
 use super::view::{NodeStatus, View, build_view, encode_state};
 use crate::clock;
-use crate::sync::lock;
 
 /// A node counts as dead after this many mean heartbeat intervals without a heartbeat. chitchat calls this ratio the
 /// phi threshold.
@@ -183,7 +182,7 @@ impl Runner {
     /// Gossips with a few of the nodes that only a tunnel reaches. UDP is tried too, to notice when it works again.
     fn gossip_through_tunnels(&self, chitchat: &ChitchatHandle) {
         let tunnelled = {
-            let mut arrivals = lock(&self.stats.arrivals);
+            let mut arrivals = self.stats.arrivals.lock();
             arrivals.forget_silent(clock::now());
             arrivals.tunnelled(clock::now())
         };

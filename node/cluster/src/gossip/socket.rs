@@ -8,14 +8,15 @@
 //! and bytes. Decoding takes two steps: `feed` submits the bytes, and `take` returns the message.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport};
 use chitchat::{ChitchatEnvelope, ChitchatMessage};
 use futures_util::future::OptionFuture;
+use parking_lot::Mutex;
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
@@ -26,7 +27,6 @@ use super::encrypt::{Encryptor, Keyring};
 use super::throttle::Throttle;
 use super::tunnels::{self, Tunnels};
 use crate::clock;
-use crate::sync::lock;
 
 /// Most socket errors affect only one datagram. This many in a row mean that the socket has failed.
 const MAX_CONSECUTIVE_ERRORS: u32 = 64;
@@ -185,7 +185,7 @@ impl EncryptedSocket {
     fn record_arrival(&self, len: usize, from: SocketAddr) {
         let protocol = if tunnels::node_at(from).is_some() { Protocol::Tcp } else { Protocol::Udp };
         if let Some(node) = sender(&self.buffer[..len]) {
-            lock(&self.stats.arrivals).record(node, protocol, clock::now());
+            self.stats.arrivals.lock().record(node, protocol, clock::now());
         }
     }
 

@@ -7,16 +7,16 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::view::NodeId;
-use crate::sync::lock;
 use crate::transport::handlers::Messages;
 use crate::transport::{Handlers, Lane, Method, Peers, Target};
 
@@ -68,12 +68,12 @@ impl Tunnels {
 
     /// Sends a datagram, and opens a tunnel for it if there is none.
     pub(super) fn send(&self, node: NodeId, datagram: Bytes) {
-        let is_open = lock(&self.0.outgoing).get(&node).is_some_and(|tunnel| !tunnel.is_closed());
+        let is_open = self.0.outgoing.lock().get(&node).is_some_and(|tunnel| !tunnel.is_closed());
         if !is_open && let Some(address) = self.0.peers.address_of(node) {
             let target = Target { node, address, lane: Lane::Control };
             tokio::spawn(self.clone().open(target, self.register(node)));
         }
-        if let Some(tunnel) = lock(&self.0.outgoing).get(&node) {
+        if let Some(tunnel) = self.0.outgoing.lock().get(&node) {
             let _may_be_lost = tunnel.try_send(datagram);
         }
     }
@@ -86,7 +86,7 @@ impl Tunnels {
     /// Makes the returned stream the one that carries the datagrams for `node`.
     fn register(&self, node: NodeId) -> impl Stream<Item = Bytes> + use<> {
         let (sender, mut receiver) = mpsc::channel(MAX_OUTGOING);
-        let mut outgoing = lock(&self.0.outgoing);
+        let mut outgoing = self.0.outgoing.lock();
         outgoing.retain(|_, tunnel| !tunnel.is_closed());
         outgoing.insert(node, sender);
         stream::poll_fn(move |cx| receiver.poll_recv(cx))

@@ -1,6 +1,6 @@
 //! Forwards proposals and linearizable reads from any node to the leader.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResponse;
 use openraft::raft::linearizable_read::{Linearizer, ReadLogId};
 use openraft::{Raft, ReadPolicy};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -21,7 +22,6 @@ use super::types::{Member, Types};
 use crate::clock::stamp;
 use crate::planted::{Planted, planted};
 use crate::state::{Applied, Proposal};
-use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target, progress};
@@ -78,7 +78,7 @@ impl Forward {
 
     /// Stores the term and leader reported by gossip.
     pub(crate) fn set_gossiped_leader(&self, leader: Option<(u64, Leader)>) {
-        *lock(&self.gossiped_leader) = leader;
+        *self.gossiped_leader.lock() = leader;
     }
 
     /// Returns the leader known to Raft, or the one reported by gossip if Raft knows none or has an older term.
@@ -90,7 +90,7 @@ impl Forward {
             Some(Leader { node, member: member.clone() })
         });
 
-        let gossiped = lock(&self.gossiped_leader);
+        let gossiped = self.gossiped_leader.lock();
         match &*gossiped {
             Some((term, leader)) if raft_leader.is_none() || *term > metrics.current_term => {
                 Some(leader.clone())

@@ -6,9 +6,10 @@
 //! part such as [`Resources`](crate::state::resources::Resources), or read in chunks.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use openraft::EntryPayload;
+use parking_lot::RwLock;
 
 use super::types::{LogEntry, LogPosition, Memberships, SnapshotMetadata};
 use crate::state::{Applied, Effect, State};
@@ -33,19 +34,19 @@ impl Replica {
 
     /// Calls `read` with the state as of the last applied entry. Keep it short: no entry is applied while it runs.
     pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
-        read(&self.read().state)
+        read(&self.inner.read().state)
     }
 
     /// Returns the id of the last applied entry and the membership at that entry.
     pub fn position(&self) -> (Option<LogPosition>, Memberships) {
-        let applied = self.read();
+        let applied = self.inner.read();
         (applied.meta.last_log_id, applied.meta.last_membership.clone())
     }
 
     /// Applies an entry. An error is fatal: this version does not support the entry.
     pub(super) fn apply(&self, entry: LogEntry) -> io::Result<Effect> {
         let LogEntry { log_id, payload } = entry;
-        let mut applied = self.write();
+        let mut applied = self.inner.write();
         let effect = match payload {
             EntryPayload::Blank => Effect::new(Applied::Nothing, None),
             EntryPayload::Normal(proposal) => {
@@ -63,7 +64,7 @@ impl Replica {
     /// Copies the state, so that a snapshot can be written while further entries are applied. Copying a million buckets
     /// takes about 250 ms, half as long as writing them to a snapshot.
     pub(super) fn copy(&self) -> AppliedState {
-        self.read().clone()
+        self.inner.read().clone()
     }
 
     /// Returns a copy of the state with further entries applied to it.
@@ -77,17 +78,7 @@ impl Replica {
 
     /// Replaces the entire state.
     pub(super) fn replace(&self, applied: AppliedState) {
-        let previous = std::mem::replace(&mut *self.write(), applied);
+        let previous = std::mem::replace(&mut *self.inner.write(), applied);
         drop(previous); // The old state may be large, so drop it outside the lock.
-    }
-
-    // Poisoning is ignored. `State::apply` should never panic; if it does, the Raft task ends and this node accepts no
-    // more proposals, but readers can still inspect the state.
-    fn read(&self) -> RwLockReadGuard<'_, AppliedState> {
-        self.inner.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, AppliedState> {
-        self.inner.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

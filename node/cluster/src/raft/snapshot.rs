@@ -2,12 +2,13 @@
 //! received snapshot is read, verified and stored durably before it replaces the state.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::Snapshot;
 use openraft::type_config::TypeConfigExt;
+use parking_lot::Mutex;
 
 use super::replica::AppliedState;
 use super::state_machine::Offload;
@@ -15,7 +16,6 @@ use super::types::{RaftTypes, SnapshotMetadata, StateSnapshot};
 use crate::snapshots::{SnapshotFile, SnapshotPosition, SnapshotStore};
 use crate::state::State;
 use crate::state::snapshot::{RestoreError, Restored};
-use crate::sync::lock;
 
 /// Delay between two attempts to write a snapshot. A full disk usually stays full for a while.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -119,12 +119,12 @@ impl LatestSnapshot {
     }
 
     pub(super) fn meta(&self) -> Option<SnapshotMetadata> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 
     /// Stores `meta` unless it is older, which happens if a newer snapshot was installed while this one was built.
     pub(super) fn advance(&self, meta: &SnapshotMetadata) {
-        let mut newest = lock(&self.0);
+        let mut newest = self.0.lock();
         if newest.as_ref().is_none_or(|newest| newest.last_log_id <= meta.last_log_id) {
             *newest = Some(meta.clone());
         }

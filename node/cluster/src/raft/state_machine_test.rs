@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Mutex;
 
 use openraft::storage::RaftSnapshotBuilder;
 use openraft::{EntryPayload, Membership};
+use parking_lot::Mutex;
 
 use super::super::types::{LogEntry, Member, Types};
 use super::*;
@@ -27,7 +27,7 @@ fn open(directory: &Path) -> io::Result<Node> {
     let store = SnapshotStore::open(Arc::new(Disk::open(directory.to_owned())?))?;
     let recorded = Arc::new(Mutex::new(Vec::new()));
     let events = Arc::clone(&recorded);
-    let listener = Arc::new(move |event| events.lock().expect("no panic").push(event));
+    let listener = Arc::new(move |event| events.lock().push(event));
     let setup = Setup { seed: 1, listener, offload: Offload::Threads };
     let (machine, damaged) = StateMachine::open(store, setup)?;
     Ok(Node { machine, damaged, events: recorded })
@@ -150,7 +150,7 @@ async fn snapshot_installation_is_atomic() {
     let mut other = bootstrapped(directories[1].path(), 8).await;
     let mut node = bootstrapped(directories[2].path(), 7).await;
     let before = node.bytes();
-    node.events.lock().expect("no panic").clear();
+    node.events.lock().clear();
 
     let snapshot = leader.snapshot().await;
     let meta = snapshot.meta;
@@ -172,13 +172,13 @@ async fn snapshot_installation_is_atomic() {
         0,
         "and nothing is left of them"
     );
-    assert_eq!(*node.events.lock().expect("no panic"), []);
+    assert_eq!(*node.events.lock(), []);
 
     let file = leader.current().await.expect("there").snapshot;
     let file = node.received(file, |_| ());
     node.install(&meta, file).await.expect("whole");
     assert_eq!(node.bytes(), leader.bytes());
-    assert_eq!(*node.events.lock().expect("no panic"), [Event::Replaced]);
+    assert_eq!(*node.events.lock(), [Event::Replaced]);
     assert_eq!(node.current().await.expect("stored").meta, meta);
     drop(node);
     assert_eq!(open(directories[2].path()).expect("as it was left").bytes(), leader.bytes());

@@ -26,9 +26,10 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::quota_state::VALIDITY_MS;
@@ -47,7 +48,6 @@ use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::types::Member;
 use crate::state::Proposal;
-use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::refusal::Leader;
 use crate::transport::{Handlers, Peers};
@@ -141,7 +141,7 @@ impl Groups {
                     continue;
                 }
 
-                let is_running = lock(&this.running).contains_key(&id);
+                let is_running = this.running.lock().contains_key(&id);
                 let may_retry = tried_at.get(&id).is_none_or(|at| at.elapsed() >= RETRY_DELAY);
                 if !is_running && may_retry {
                     tried_at.insert(id, Instant::now());
@@ -163,7 +163,7 @@ impl Groups {
     }
 
     pub(crate) fn local_groups(&self) -> Vec<Arc<LocalGroup>> {
-        lock(&self.running).values().map(|running| Arc::clone(&running.group)).collect()
+        self.running.lock().values().map(|running| Arc::clone(&running.group)).collect()
     }
 
     pub(crate) fn failure(&self) -> Option<String> {
@@ -206,25 +206,25 @@ impl Groups {
         create_group_directory(&directory)
             .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
 
-        let name = lock(&setup.identity).name();
+        let name = setup.identity.lock().name();
         let mut handlers = Handlers::default();
         let peers = setup.peers.for_group(id.0);
         let consensus = Consensus::open(&directory, (name, &setup.member), peers, &mut handlers).await?;
-        lock(&setup.handlers).insert(id.0, handlers);
+        setup.handlers.lock().insert(id.0, handlers);
 
         let local_group = Arc::new(LocalGroup { id, setup, consensus, wallet: OnceLock::new() });
         let mut tasks = JoinSet::new();
         tasks.spawn(watched("regional membership", voters::run(Arc::clone(&local_group))));
         tasks.spawn(watched("regional relay", relay::run(Arc::clone(&local_group))));
         tasks.spawn(Arc::clone(&local_group).open_wallet());
-        lock(&self.running).insert(id, Running { group: local_group, tasks });
+        self.running.lock().insert(id, Running { group: local_group, tasks });
         Ok(())
     }
 
     /// Stops a group and returns it, or `None` if it was not running.
     async fn stop_group(&self, id: SessionId) -> Option<Arc<LocalGroup>> {
-        lock(&self.setup.handlers).remove(&id.0);
-        let Running { group: local_group, mut tasks } = lock(&self.running).remove(&id)?;
+        self.setup.handlers.lock().remove(&id.0);
+        let Running { group: local_group, mut tasks } = self.running.lock().remove(&id)?;
         tasks.shutdown().await;
         if let Some(wallet) = local_group.wallet.get() {
             // Refuse the waiting requests, then stop without reporting. Unreported usage stays in the journal.
@@ -280,7 +280,7 @@ impl Setup {
         if error.is_data_loss() {
             let directory = self.directory(id);
             let known = contacts::load(&directory).into_iter().collect();
-            let next = pending_session(&lock(&self.identity));
+            let next = pending_session(&self.identity.lock());
             if let Err(cause) = salvage(&directory, &self.peers.for_group(id.0), known, next).await {
                 return tracing::error!(
                     group = id.0,

@@ -24,7 +24,6 @@ use tollgate_ratelimit::{Outcome, Row, RowKey};
 use super::{LocalGroup, POLL_INTERVAL, Setup};
 use crate::consensus::Consensus;
 use crate::state::State;
-use crate::sync::lock;
 use crate::transport::Handlers;
 use crate::wallet::{unreported_rows, write_until_applied};
 
@@ -92,7 +91,7 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
 
 /// Replays this node's log of a group that does not run in this process.
 async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
-    let name = lock(&setup.identity).name();
+    let name = setup.identity.lock().name();
     let peers = setup.peers.for_group(group.0);
     let directory = setup.directory(group);
     // The group is opened only to read its log, so its RPC handlers are never served.
@@ -109,7 +108,7 @@ async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     let Some(EndedGroup { sessions, .. }) = wait_for_list(setup, group).await else { return Ok(()) };
     let directory = setup.directory(group);
     // The machine's boot ID tells the replay whether a reboot may have lost unflushed records.
-    let boot = BootId(lock(&setup.identity).boot_id());
+    let boot = BootId(setup.identity.lock().boot_id());
     let journals = spawn_blocking(move || unreported_rows(&directory, boot, &sessions))
         .await
         .map_err(io::Error::other)??;

@@ -4,9 +4,10 @@
 //!
 //! The node then *reports* its public keys and its stored version to the cluster, which records them as its `Holder`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -23,7 +24,6 @@ use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::state::keys::KeyChange;
 use crate::state::{Applied, Proposal, State};
-use crate::sync::lock;
 use crate::transport::{Credentials, Keys, KnownKeys};
 
 /// Time between two checks if nothing changes. A clock that is set right can make a renewal due at once.
@@ -108,20 +108,20 @@ impl CredentialKeeper {
         // one could make it expire at once.
         let now = clock::to_system_time(clock::stamp().max(cluster_time));
 
-        let has_new_version = lock(&self.identity).secret().version() < secret.version();
-        let has_new_authority = *lock(&self.identity).authority() != *certificate;
+        let has_new_version = self.identity.lock().secret().version() < secret.version();
+        let has_new_authority = *self.identity.lock().authority() != *certificate;
         if has_new_version || has_new_authority {
             // Make the rotation's log entry durable first. After a crash, the node needs that entry to accept the peers
             // that have missed the rotation.
             self.log.sync().await?;
         }
         if has_new_version {
-            lock(&self.identity).store_secret(&secret)?;
+            self.identity.lock().store_secret(&secret)?;
             tracing::info!("stored version {} of the cluster key", secret.version());
         }
-        if has_new_authority || lock(&self.identity).renewal_is_due(now) {
+        if has_new_authority || self.identity.lock().renewal_is_due(now) {
             let authority = open_authority(&self.replica, &self.keyring)?;
-            lock(&self.identity).renew(&authority, now)?;
+            self.identity.lock().renew(&authority, now)?;
             tracing::info!("renewed this node's certificate");
         }
         Ok(())
@@ -129,7 +129,7 @@ impl CredentialKeeper {
 
     /// Gives the transport the current credentials, unless they equal `in_use`, which it was given last.
     fn update_tls(&self, in_use: &mut Option<Credentials>) {
-        let credentials = for_tls(&lock(&self.identity), &self.replica);
+        let credentials = for_tls(&self.identity.lock(), &self.replica);
         if in_use.as_ref() == Some(&credentials) {
             return;
         }
@@ -141,8 +141,8 @@ impl CredentialKeeper {
 
     /// Reports this node's keys, unless the cluster's record is current. Returns `false` if the write failed.
     async fn report(&self) -> bool {
-        let node = lock(&self.identity).name().node;
-        let holder = lock(&self.identity).holder();
+        let node = self.identity.lock().name().node;
+        let holder = self.identity.lock().holder();
         let is_due = |state: &State| {
             let is_member = state.has_format(formats::KEY_ROTATION) && state.nodes().node(node).is_some();
             let recorded = state.keys().holder(node);

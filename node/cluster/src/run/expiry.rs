@@ -32,7 +32,6 @@ use crate::raft::types::Types;
 use crate::state::cluster::FORMAT;
 use crate::state::presence::{self, PresenceChange, RemoveAfter};
 use crate::state::{Proposal, State};
-use crate::sync::lock;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A node that has responded to the leader within this time is present.
@@ -247,6 +246,6 @@ impl Node {
                 sleep(RETRY_DELAY).await;
             }
         };
-        lock(&self.tasks).push(tokio::spawn(set));
+        self.tasks.lock().push(tokio::spawn(set));
     }
 }

@@ -7,12 +7,13 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::clock_check::TOLERANCE_MS;
@@ -25,7 +26,6 @@ use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::state::Proposal;
 use crate::state::history::{AuditEntry, Record};
-use crate::sync::lock;
 
 /// The longest order. An outage that lasts longer needs `tollgate node recover`, or another order.
 pub const MAX_FAIL_OPEN: Duration = Duration::from_hours(24);
@@ -131,13 +131,13 @@ impl FailOpen {
 
     /// Records whether the leader is silent. Call this regularly, because it also ends an order whose time is over.
     pub(super) fn observe_leader(&self, is_silent: bool) {
-        lock(&self.conditions).is_leader_silent = is_silent;
+        self.conditions.lock().is_leader_silent = is_silent;
         self.refresh();
     }
 
     /// Updates `applies` and `changes`.
     fn refresh(&self) {
-        let mut conditions = lock(&self.conditions);
+        let mut conditions = self.conditions.lock();
         let applies = conditions.is_leader_silent && !self.remaining().is_zero();
         let was_in_force = self.applies.swap(applies, Ordering::AcqRel);
         let is_refresh_due = applies && conditions.changed_at.elapsed() >= REFRESH_INTERVAL;
@@ -150,7 +150,7 @@ impl FailOpen {
     /// For how long the order still holds. If the clock was set back to before the order's start, the order counts as
     /// over, because it would otherwise last longer than stated.
     pub(crate) fn remaining(&self) -> Duration {
-        let stored = lock(&self.stored);
+        let stored = self.stored.lock();
         let remaining_ms = stored.until.since(clock::stamp());
         let is_clock_behind = remaining_ms > stored.until.since(stored.from) + TOLERANCE_MS;
         if is_clock_behind { Duration::ZERO } else { Duration::from_millis(remaining_ms) }
@@ -170,7 +170,7 @@ impl FailOpen {
         let entry =
             AuditEntry { at: now, by: order.by.clone(), action, resource: "budgets".to_owned(), detail };
         // With a full backlog, only an order that ends failing open is accepted. One such order still fits in below.
-        if lock(&self.stored).unaudited.len() >= MAX_UNAUDITED && !duration.is_zero() {
+        if self.stored.lock().unaudited.len() >= MAX_UNAUDITED && !duration.is_zero() {
             return Err(io::Error::other(format!(
                 "{MAX_UNAUDITED} earlier orders still wait for the audit log"
             )));
@@ -188,8 +188,8 @@ impl FailOpen {
 
     /// Changes the order on disk, and then in memory. Blocks.
     fn update(&self, change: impl FnOnce(&mut Stored)) -> io::Result<()> {
-        let _alone = lock(&self.writing);
-        let mut stored = lock(&self.stored).clone();
+        let _alone = self.writing.lock();
+        let mut stored = self.stored.lock().clone();
         change(&mut stored);
 
         let draft = self.path.with_extension("new");
@@ -199,7 +199,7 @@ impl FailOpen {
         fs::rename(&draft, &self.path)?;
         // A power cut can undo the rename until the directory is synced.
         self.path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())?;
-        *lock(&self.stored) = stored;
+        *self.stored.lock() = stored;
         Ok(())
     }
 
@@ -213,7 +213,7 @@ impl FailOpen {
     pub(super) async fn audit(self: Arc<Self>, forward: Forward, replica: Replica) {
         loop {
             sleep(RETRY_DELAY).await;
-            let Some(entry) = lock(&self.stored).unaudited.first().cloned() else { continue };
+            let Some(entry) = self.stored.lock().unaudited.first().cloned() else { continue };
             if forward.catch_up(WRITE_TIMEOUT).await.is_err() {
                 continue;
             }

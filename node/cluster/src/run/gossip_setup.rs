@@ -4,7 +4,9 @@
 //! secret, with which the gossip keys are encrypted in the replicated state.
 
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::settings::Settings;
 use super::start::{StartError, Started};
@@ -20,10 +22,9 @@ use crate::keyring;
 use crate::raft::replica::Replica;
 use crate::state::ciphertext::Ciphertext;
 use crate::state::nodes;
-use crate::sync::lock;
 
 pub(super) fn start_gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartError> {
-    let name = lock(&started.identity).name();
+    let name = started.identity.lock().name();
     // The seeds are the addresses that gossip contacts first: those from `--join`, and the members' last known ones.
     let mut seeds = settings.join.clone();
     let (_last_applied, known) = started.global.replica.position();
@@ -113,7 +114,7 @@ pub(super) async fn track_key_rotation(
             gossip.rotate(gossip_keys(&replica, &cluster_keys));
             let token =
                 replica.with_state(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
-            let identity = lock(&identity);
+            let identity = identity.lock();
             if let Err(error) = identity.remove_stale_token(token.map(TokenHash)) {
                 tracing::warn!(why = %error, "cannot remove the obsolete join token from the data folder");
             }

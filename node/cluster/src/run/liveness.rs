@@ -5,15 +5,15 @@
 //! a few seconds ago has just started, and is presumed to be live.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::Node;
 use crate::raft::replica::Replica;
 use crate::raft::types::Member;
-use crate::sync::lock;
 
 /// After either of two nodes starts, gossip has one to two of these intervals to connect them.
 const GRACE_INTERVAL: Duration = Duration::from_secs(3);
@@ -27,7 +27,7 @@ pub(super) async fn track_incarnations(replica: Replica, past: PastIncarnations)
         let current = replica
             .with_state(|state| state.nodes().all().map(|(id, node)| (id, node.incarnation)).collect());
         sleep(GRACE_INTERVAL).await;
-        *lock(&past) = current;
+        *past.lock() = current;
     }
 }
 
@@ -52,7 +52,7 @@ impl Node {
         });
         let view = self.gossip.peers();
         let view = view.borrow();
-        let past = lock(&self.past_incarnations);
+        let past = self.past_incarnations.lock();
         let is_live = |(id, incarnation): &(u64, u64)| {
             let has_just_started = past.get(id) != Some(incarnation);
             view.contains_key(id) || has_just_started

@@ -36,12 +36,13 @@ mod wallets;
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tollgate_ratelimit::quota_state::command::NodeId;
@@ -76,7 +77,6 @@ use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
 use crate::regional::{self, Groups};
-use crate::sync::lock;
 use crate::transport::{Peers, Server};
 use crate::wallet::{Batcher, ClusterHandles, NodeWallet, ServedRevision};
 
@@ -180,7 +180,7 @@ impl Node {
             groups,
             global,
         };
-        *lock(&node.tasks) = tasks::spawn(&node, &settings, keys, foreign_calls);
+        *node.tasks.lock() = tasks::spawn(&node, &settings, keys, foreign_calls);
         Ok(node)
     }
 
@@ -201,7 +201,7 @@ impl Node {
     /// Sets the rules of regional quota for the whole cluster, in the background.
     pub fn set_region_rules(&self, rules: Rules) {
         let set_rules = regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules);
-        lock(&self.tasks).push(tokio::spawn(set_rules));
+        self.tasks.lock().push(tokio::spawn(set_rules));
     }
 
     /// Waits until the applied state would survive a crash, even if the node then cannot reach a leader.
@@ -225,8 +225,8 @@ impl Node {
     }
 
     /// Locks and returns the identity stored in the data directory.
-    pub fn identity(&self) -> std::sync::MutexGuard<'_, NodeIdentity> {
-        lock(&self.identity)
+    pub fn identity(&self) -> parking_lot::MutexGuard<'_, NodeIdentity> {
+        self.identity.lock()
     }
 
     /// Returns the cluster secret.
@@ -372,14 +372,14 @@ impl Node {
         self.gossip.announce_serving_state(ServingState::Draining);
         self.groups.hand_over().await;
         self.transfer_leadership().await;
-        let tasks = std::mem::take(&mut *lock(&self.tasks));
+        let tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.iter().for_each(JoinHandle::abort);
         for task in tasks {
             let _aborted = task.await;
         }
         self.groups.stop().await;
         self.global.stop().await;
-        let server = lock(&self.server).take();
+        let server = self.server.lock().take();
         if let Some(server) = server {
             server.stop().await;
         }

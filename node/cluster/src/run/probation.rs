@@ -9,17 +9,17 @@
 //! configuration.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tollgate_ratelimit::time::Timestamp;
 
 use crate::clock;
 use crate::raft::replica::Replica;
-use crate::sync::lock;
 use crate::transport::ForeignCall;
 
 /// The file that has the time of founding, in Unix milliseconds. It exists during the probation.
@@ -65,13 +65,13 @@ impl Probation {
 
     /// Why the node refuses all requests, if it does.
     pub fn reason(&self) -> Option<String> {
-        lock(&self.reason).clone()
+        self.reason.lock().clone()
     }
 
     /// Records that an operator wants this cluster, so that the node serves from now on.
     pub fn confirm(&self) -> io::Result<()> {
         self.end();
-        let mut reason = lock(&self.reason);
+        let mut reason = self.reason.lock();
         match fs::remove_file(self.data.join(UNCONFIRMED)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
@@ -120,7 +120,7 @@ impl Probation {
         if let Err(error) = fs::write(self.data.join(UNCONFIRMED), &reason) {
             tracing::warn!("cannot record that the cluster needs a confirmation: {error}");
         }
-        *lock(&self.reason) = Some(reason);
+        *self.reason.lock() = Some(reason);
         self.is_unconfirmed.store(true, Ordering::Relaxed);
     }
 }

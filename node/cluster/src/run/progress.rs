@@ -14,7 +14,6 @@ use crate::clock;
 use crate::gossip;
 use crate::gossip::view::View;
 use crate::identity::directory::REMOVED_MARKER;
-use crate::sync::lock;
 
 /// A replica is stuck if other nodes are still applying entries this long after it fell behind, and it has applied
 /// none.
@@ -146,10 +145,10 @@ impl Node {
                 let applied = raft.metrics().borrow_watched().last_applied.as_ref().map_or(0, |at| at.index);
                 gossip.set_applied_index(applied);
                 let sample = sample(&view.borrow(), node, applied);
-                let mut progress = lock(&progress);
+                let mut progress = progress.lock();
                 progress.record(sample, clock::now());
 
-                let is_unreachable = progress.lacks_calls(clock::now().since(*lock(&heartbeat_at)));
+                let is_unreachable = progress.lacks_calls(clock::now().since(*heartbeat_at.lock()));
                 match (progress.is_unreachable, is_unreachable) {
                     (false, true) => tracing::warn!("{}", describe_missing_calls(&address)),
                     (true, false) => tracing::info!("the leader reaches this node again"),
@@ -163,12 +162,12 @@ impl Node {
 
     /// Tells the operator that the leader cannot call this node, if that is so.
     pub fn unreachable_reason(&self) -> Option<String> {
-        lock(&self.progress).is_unreachable.then(|| describe_missing_calls(&self.member.address))
+        self.progress.lock().is_unreachable.then(|| describe_missing_calls(&self.member.address))
     }
 
     /// What a node that has joined, but has no log entry yet, is waiting for.
     pub(super) fn why_log_is_empty(&self) -> String {
-        let silence_ms = clock::now().since(*lock(&self.global.heartbeat_at));
+        let silence_ms = clock::now().since(*self.global.heartbeat_at.lock());
         if silence_ms >= UNREACHABLE_AFTER_MS / 2 {
             return describe_missing_calls(&self.member.address);
         }
@@ -192,7 +191,7 @@ impl Node {
                 let has_run_before = replica
                     .with_state(|state| state.nodes().node(node).is_some_and(|node| node.incarnation > 0));
                 let is_member = has_run_before && !was_removed && !claim.is_forgotten();
-                if is_member && lock(&progress).cluster_idle_for(clock::now()) >= OUTAGE_AFTER {
+                if is_member && progress.lock().cluster_idle_for(clock::now()) >= OUTAGE_AFTER {
                     return;
                 }
                 tokio::time::sleep(gossip::Config::INTERVAL).await;
@@ -202,7 +201,7 @@ impl Node {
 
     /// Returns a message if this node's replica is stuck.
     pub(crate) fn stuck_replica(&self, reference: Reference) -> Option<String> {
-        let stuck_s = lock(&self.progress).stuck_for(reference)?.as_secs();
+        let stuck_s = self.progress.lock().stuck_for(reference)?.as_secs();
         let stuck =
             format!("this node's replica is stuck: other nodes have gone on without it for {stuck_s} s");
         Some(match self.unreachable_reason() {

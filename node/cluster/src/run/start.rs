@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
@@ -26,7 +27,6 @@ use crate::raft::types::Member;
 use crate::state::cluster::{Bootstrap, FORMAT};
 use crate::state::nodes::FIRST_NODE;
 use crate::state::{Applied, Proposal};
-use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
 use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, peer_relay};
@@ -223,7 +223,7 @@ async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartErr
     let Started { identity, member, global: Consensus { raft, forward, .. }, .. } = started;
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let bootstrap = {
-        let identity = lock(identity);
+        let identity = identity.lock();
         Bootstrap {
             cluster: identity.name().cluster.bytes(),
             format: FORMAT,

@@ -9,11 +9,12 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, timeout};
 use tollgate_ratelimit::time::NodeTime;
@@ -26,7 +27,6 @@ use super::refusals::{RecentRefusals, Refusing, RequestTotals};
 use crate::formats;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
-use crate::sync::lock;
 use crate::wallet::{ConfigAge, NodeWallet, NodeWalletStats};
 use crate::{clock, critical};
 
@@ -121,7 +121,7 @@ impl Wallets {
 
     /// Returns the wallet that pays for new requests.
     pub fn current(&self) -> NodeWallet {
-        lock(&self.current).clone()
+        self.current.lock().clone()
     }
 
     /// Whether an operator's order to serve strict budgets without a quorum applies now. Costs one atomic load.
@@ -154,7 +154,7 @@ impl Wallets {
     /// Returns the global wallet if the global leader responds. An idle wallet sends no batch that could time out, so
     /// this also requires a recent entry in the global log.
     pub fn responsive_global(&self) -> Option<NodeWallet> {
-        let is_advancing = lock(&self.global_progress).seen_at.elapsed() < GLOBAL_LOG_TIMEOUT;
+        let is_advancing = self.global_progress.lock().seen_at.elapsed() < GLOBAL_LOG_TIMEOUT;
         let global = self.global()?;
         let is_responsive = is_advancing && global.has_session() && global.pending_for() < FAILOVER_AFTER;
         is_responsive.then(|| global.clone())
@@ -169,7 +169,7 @@ impl Wallets {
     /// nodes also count the time since the last global entry.
     pub fn leader_silence(&self) -> Duration {
         let global =
-            if self.is_regional() { lock(&self.global_progress).seen_at.elapsed() } else { Duration::ZERO };
+            if self.is_regional() { self.global_progress.lock().seen_at.elapsed() } else { Duration::ZERO };
         self.current().pending_for().max(global)
     }
 
@@ -188,7 +188,7 @@ impl Wallets {
     /// `RecentRefusals` defines the threshold.
     pub fn refusing(&self) -> Refusing {
         self.record_refusals();
-        lock(&self.refusals).status(clock::now())
+        self.refusals.lock().status(clock::now())
     }
 
     /// Returns the error that prevents this node from admitting requests, if any.
@@ -230,7 +230,7 @@ impl Wallets {
     /// Notes the time if this node has applied another global log entry since the last call.
     fn record_global_progress(&self) {
         let (applied, _members) = self.groups.setup.global.position();
-        let mut progress = lock(&self.global_progress);
+        let mut progress = self.global_progress.lock();
         if progress.applied != applied {
             *progress = LogProgress { applied, seen_at: Instant::now() };
         }
@@ -239,7 +239,7 @@ impl Wallets {
     /// Adds a sample of the admitted and refused requests to `refusals`, and records there if the leader is silent.
     fn record_refusals(&self) {
         let silence = self.leader_silence();
-        let mut refusals = lock(&self.refusals);
+        let mut refusals = self.refusals.lock();
         let changes = self.changes();
         let (admitted, _still_open) = self.current().leases().reservations();
         let refused = self.unreachable.load(Ordering::Relaxed);
@@ -316,7 +316,7 @@ impl Wallets {
         {
             let source = if self.is_global(best) { "cluster's leader" } else { "regional group" };
             tracing::info!("leases come from the {source}");
-            *lock(&self.current) = best.clone();
+            *self.current.lock() = best.clone();
             self.switches.fetch_add(1, Ordering::Release);
         }
     }

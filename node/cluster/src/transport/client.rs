@@ -8,11 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use parking_lot::Mutex;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
@@ -32,7 +33,6 @@ use super::rtt::RoundTripTimes;
 use super::server::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::Keys;
 use crate::identity::NodeName;
-use crate::sync::lock;
 
 /// Maximum number of calls queued on one connection.
 const MAX_QUEUED_CALLS: usize = 1024;
@@ -113,19 +113,19 @@ impl Peers {
 
     /// Sets the nodes that gossip does not see. After prolonged connection failures, these are dialed less often.
     pub fn set_missing(&self, nodes: BTreeSet<u64>) {
-        *lock(&self.missing) = nodes;
+        *self.missing.lock() = nodes;
     }
 
     /// Sets the nodes from which this node can fetch a snapshot within its region: those that gossip sees and that have
     /// applied entries.
     pub fn set_nearby(&self, nodes: Vec<u64>) {
-        lock(&self.channels).nearby = nodes;
+        self.channels.lock().nearby = nodes;
     }
 
     /// Returns the nodes set by `set_nearby`. Empty for a regional group: all nodes of its region are nearby, but few
     /// of them have the group's state.
     pub fn nearby(&self) -> Vec<u64> {
-        if self.group.is_some() { Vec::new() } else { lock(&self.channels).nearby.clone() }
+        if self.group.is_some() { Vec::new() } else { self.channels.lock().nearby.clone() }
     }
 
     /// Returns the measured round-trip times to the voters.
@@ -143,7 +143,7 @@ impl Peers {
         if let Some(peer_relays) = &self.peer_relays {
             peer_relays.members().forget(node);
         }
-        let mut channels = lock(&self.channels);
+        let mut channels = self.channels.lock();
         channels.open.retain(|(peer, _), _| *peer != node);
         channels.addresses.remove(&node);
     }
@@ -154,7 +154,7 @@ impl Peers {
         if let Some(peer_relays) = &self.peer_relays {
             peer_relays.members().set_addresses(addresses.clone());
         }
-        lock(&self.channels).addresses = addresses;
+        self.channels.lock().addresses = addresses;
     }
 
     #[cfg(test)]
@@ -164,12 +164,12 @@ impl Peers {
 
     /// Returns the addresses set by `set_addresses`.
     pub(super) fn addresses(&self) -> BTreeMap<u64, String> {
-        lock(&self.channels).addresses.clone()
+        self.channels.lock().addresses.clone()
     }
 
     /// Returns the latest known address of a member.
     pub(crate) fn address_of(&self, node: u64) -> Option<String> {
-        lock(&self.channels).addresses.get(&node).cloned()
+        self.channels.lock().addresses.get(&node).cloned()
     }
 
     /// Whether a new connection to `node` succeeds without a peer relay. The caller limits the time.
@@ -261,7 +261,7 @@ impl Peers {
 
     /// Returns the link to `target`. Opens a new one if there is none, or if the node's address has changed.
     fn link(&self, target: &Target) -> Link {
-        let mut channels = lock(&self.channels);
+        let mut channels = self.channels.lock();
         let address = channels.addresses.get(&target.node).unwrap_or(&target.address).clone();
         let key = (target.node, target.lane);
         if let Some(open) = channels.open.get(&key)

@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{Either as Winner, select};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
@@ -32,7 +33,6 @@ use super::rtt::RoundTripTimes;
 use super::tls::Keys;
 use super::verify::describe_handshake_error;
 use crate::identity::NodeName;
-use crate::sync::lock;
 
 /// How long only a direct connection is tried. Two round-trip times are added to this. After that, a peer relay through
 /// another member is tried in parallel.
@@ -119,7 +119,7 @@ impl Service<Uri> for Connector {
             let connected = timeout(CONNECT_TIMEOUT, connector.connect_node()).await;
             let connected = connected.unwrap_or_else(|_elapsed| Err(connector.timed_out()));
             if connected.is_ok() {
-                *lock(&connector.attempts) = Attempts::default();
+                *connector.attempts.lock() = Attempts::default();
             }
             connector.log_change(connected.as_ref().err());
             let stream = connected?;
@@ -145,8 +145,8 @@ pub(super) enum DialErrorKind {
 impl Connector {
     /// Records the start of a connection attempt. Fails while attempts to this node are backing off.
     fn start_attempt(&self) -> Result<(), DialError> {
-        let is_missing = || lock(&self.missing).contains(&self.node);
-        if lock(&self.attempts).try_start(Instant::now(), is_missing) {
+        let is_missing = || self.missing.lock().contains(&self.node);
+        if self.attempts.lock().try_start(Instant::now(), is_missing) {
             return Ok(());
         }
         let error = io::Error::other("the node has been unreachable for a while; backing off");
@@ -202,7 +202,7 @@ impl Connector {
     /// Logs the outcome of a connection attempt if it differs from the previous outcome.
     fn log_change(&self, error: Option<&DialError>) {
         let current = error.map(|error| error.reason.clone());
-        let previous = std::mem::replace(&mut *lock(&self.last_error), current.clone());
+        let previous = std::mem::replace(&mut *self.last_error.lock(), current.clone());
         let node = self.node;
         match (previous, current) {
             (Some(_), None) => tracing::info!(node, address = self.address, "reconnected to a peer"),

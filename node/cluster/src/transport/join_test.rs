@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rustls::client::WebPkiServerVerifier;
 use tokio::io::AsyncReadExt;
 
@@ -43,12 +43,12 @@ impl JoinableCluster {
         let hooks = JoinHooks {
             credentials: {
                 let hash = Arc::clone(&hash);
-                Arc::new(move || Ok(JoinCredentials { token: *hash.lock().unwrap(), ..credentials.clone() }))
+                Arc::new(move || Ok(JoinCredentials { token: *hash.lock(), ..credentials.clone() }))
             },
             register: {
                 let registered: Arc<Mutex<BTreeMap<_, _>>> = Arc::clone(&registered);
                 Arc::new(move |Applicant { request, member: _ }| {
-                    let mut registered = registered.lock().unwrap();
+                    let mut registered = registered.lock();
                     let next = 10 + registered.len() as u64;
                     let node = *registered.entry(request).or_insert(next);
                     Box::pin(async move { Ok(node) })
@@ -89,7 +89,7 @@ async fn valid_token_admits_a_node() {
         .await
         .unwrap();
     assert_eq!(again.name(), admitted.name());
-    assert_eq!(open.registered.lock().unwrap().len(), 1);
+    assert_eq!(open.registered.lock().len(), 1);
 
     let identity = NodeIdentity::joined(directory, admitted, SystemTime::now()).unwrap();
     assert_eq!((identity.name().node, identity.secret()), (10, &open.secret));
@@ -125,7 +125,7 @@ async fn invalid_token_is_refused_with_a_reason() {
                 .await
                 .unwrap_err();
         assert!(error.to_string().contains(expected), "expected `{expected}`: {error}");
-        assert!(seed.registered.lock().unwrap().is_empty(), "an id was given to {error}");
+        assert!(seed.registered.lock().is_empty(), "an id was given to {error}");
     }
 }
 
@@ -133,7 +133,7 @@ async fn invalid_token_is_refused_with_a_reason() {
 async fn replaced_token_is_rejected() {
     let (open, old) = JoinableCluster::with(None).await;
     let new = JoinToken::new(old.cluster, old.fingerprint, None);
-    *open.token.lock().unwrap() = new.hash();
+    *open.token.lock() = new.hash();
     for (token, let_in) in [(&old, false), (&new, true)] {
         let (_data, directory) = empty();
         let joined =

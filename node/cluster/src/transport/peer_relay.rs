@@ -11,11 +11,12 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
 use futures_util::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 use rand::seq::IteratorRandom;
 use tokio::io::{AsyncWriteExt, DuplexStream, WriteHalf, duplex, split};
 use tokio::net::TcpStream;
@@ -29,7 +30,6 @@ use super::envelope::{pack, unpack};
 use super::handlers::{Handlers, Messages};
 use super::lane::{Lane, Target};
 use super::{CallError, Method, Peers, Refusal};
-use crate::sync::lock;
 
 /// Timeout for the intermediate member's connection to the target.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ impl PeerRelays {
     /// Opens a peer relay to `node` through the first member that reaches it. `address` is probed to detect when the
     /// direct connection recovers.
     pub(super) async fn open(&self, (node, lane): (u64, Lane), address: &str) -> Option<DuplexStream> {
-        if lock(&self.failed_at).get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
+        if self.failed_at.lock().get(&node).is_some_and(|at| at.elapsed() < RETRY_DELAY) {
             return None;
         }
         let others = self.members.addresses().into_iter().filter(|(member, _)| *member != node);
@@ -75,12 +75,12 @@ impl PeerRelays {
             .collect();
         let found = if attempts.is_empty() { None } else { select_ok(attempts).await.ok() };
         let Some((tunnel, _other_attempts)) = found else {
-            lock(&self.failed_at).insert(node, Instant::now());
+            self.failed_at.lock().insert(node, Instant::now());
             return None;
         };
 
         let OpenTunnel { through, responses, local_end, incoming } = tunnel;
-        lock(&self.failed_at).remove(&node);
+        self.failed_at.lock().remove(&node);
         tracing::info!(node, through, "no direct connection: connected through another member");
         tokio::spawn(forward_responses(responses, incoming, address.to_owned()));
         Some(local_end)

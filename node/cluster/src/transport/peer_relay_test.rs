@@ -95,7 +95,7 @@ async fn failed_peer_relay_is_not_retried_on_every_call() {
         assert!(matches!(call(&peers, &target(1, nowhere)).await, Err(CallError::Unreachable { .. })));
     }
     let peer_relays = peers.peer_relays().expect("it may ask others");
-    let failed_at = lock(&peer_relays.failed_at).get(&1).copied().expect("it asked");
+    let failed_at = peer_relays.failed_at.lock().get(&1).copied().expect("it asked");
     assert!(call(&peers, &target(1, nowhere)).await.is_err());
-    assert_eq!(lock(&peer_relays.failed_at).get(&1), Some(&failed_at), "once");
+    assert_eq!(peer_relays.failed_at.lock().get(&1), Some(&failed_at), "once");
 }

@@ -25,7 +25,6 @@ use super::method::{MAX_RESPONSE_BYTES, Method};
 use super::progress::{self, Progress};
 use super::refusal::Refusal;
 use super::tls::Keys;
-use crate::sync::lock;
 
 /// The gRPC service for authenticated nodes.
 #[derive(Clone)]
@@ -93,7 +92,7 @@ impl PeerService {
             return Ok(self.handlers.get(method).cloned());
         };
         let group: Option<u32> = group.to_str().ok().and_then(|text| text.parse().ok());
-        let groups = lock(self.handlers.groups());
+        let groups = self.handlers.groups().lock();
         let Some(handlers) = group.and_then(|group| groups.get(&group)) else {
             return Err(Refusal::busy("this node does not run that regional group"));
         };

@@ -4,13 +4,12 @@
 //! progress of such messages. Small messages record none, so they cannot keep an unanswered call open.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
-
-use crate::sync::lock;
 
 /// When a part of a large message last arrived at either end of a connection. Clones share the time.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +45,7 @@ pub(crate) async fn timeout<F: Future>(
 
 impl Progress {
     pub(super) fn record(&self, now: Instant) {
-        *lock(&self.0.last_at) = Some(now);
+        *self.0.last_at.lock() = Some(now);
         if let Some(total) = self.0.total.get() {
             total.record(now);
         }
@@ -58,7 +57,7 @@ impl Progress {
     }
 
     pub(super) fn last_at(&self) -> Option<Instant> {
-        *lock(&self.0.last_at)
+        *self.0.last_at.lock()
     }
 }
 

@@ -2,15 +2,14 @@
 //! which saves two round trips in an election.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{CallError, Method, Peers, Refusal, Target};
-use crate::sync::lock;
 
 /// The number of recent samples kept per node. The lowest one is used, because higher samples include delays other than
 /// network latency.
@@ -34,12 +33,12 @@ impl RoundTripTimes {
 
     /// Returns the minimum of the latest samples for `node`.
     pub fn to(&self, node: u64) -> Option<Duration> {
-        lock(&self.samples).get(&node)?.iter().min().copied()
+        self.samples.lock().get(&node)?.iter().min().copied()
     }
 
     /// Adds a sample.
     pub(crate) fn record(&self, node: u64, round_trip: Duration) {
-        let mut all = lock(&self.samples);
+        let mut all = self.samples.lock();
         let samples = all.entry(node).or_default();
         samples.push_back(round_trip);
         samples.drain(..samples.len().saturating_sub(SAMPLES));
@@ -48,7 +47,7 @@ impl RoundTripTimes {
 
     /// Forgets all other nodes.
     pub(crate) fn retain(&self, nodes: &BTreeSet<u64>) {
-        let mut all = lock(&self.samples);
+        let mut all = self.samples.lock();
         all.retain(|node, _| nodes.contains(node));
         self.update_farthest(&all);
     }

@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use rcgen::KeyPair;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -111,7 +112,7 @@ impl LogRecorder {
     }
 
     pub(crate) fn text(&self) -> String {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 }
 
@@ -129,7 +130,7 @@ impl Subscriber for LogRecorder {
     fn record_follows_from(&self, _span: &span::Id, _follows: &span::Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let mut line = Line(self.0.lock().unwrap());
+        let mut line = Line(self.0.lock());
         event.record(&mut line);
         line.0.push('\n');
     }
@@ -139,7 +140,7 @@ impl Subscriber for LogRecorder {
     fn exit(&self, _span: &span::Id) {}
 }
 
-struct Line<'a>(std::sync::MutexGuard<'a, String>);
+struct Line<'a>(parking_lot::MutexGuard<'a, String>);
 
 impl Visit for Line<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {

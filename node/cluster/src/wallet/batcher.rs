@@ -7,13 +7,14 @@
 //! The batcher also sends *notifications*, which the leader initiates, such as recalls.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
@@ -28,7 +29,6 @@ use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::state::{Applied, Proposal};
-use crate::sync::lock;
 use crate::transport::refusal::Leader;
 use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
 use crate::transport::{Handlers, Refusal};
@@ -216,10 +216,10 @@ impl Batcher {
     /// Records where to send the session's notifications. If the stream is new, the wallet has connected or
     /// reconnected, and gets its recalls again.
     fn register_stream(&self, session: SessionId, replies: &mpsc::Sender<LeaderMessage>) {
-        let previous = lock(&self.0.wallets).insert(session, replies.clone());
+        let previous = self.0.wallets.lock().insert(session, replies.clone());
         let is_new_stream = previous.is_none_or(|previous| !previous.same_channel(replies));
         if is_new_stream {
-            lock(&self.0.wallets).retain(|_, replies| !replies.is_closed());
+            self.0.wallets.lock().retain(|_, replies| !replies.is_closed());
             self.resend_recalls(session, replies);
         }
     }
@@ -340,7 +340,7 @@ impl Batcher {
             // The leader may have changed, or the entry may still be applied. The wallets resend their batches.
             // Forgetting their channels makes each resend count as a reconnect, so the wallets also get their recalls
             // again.
-            lock(&self.0.wallets).clear();
+            self.0.wallets.lock().clear();
             return;
         };
         self.0.entries.fetch_add(1, Ordering::Relaxed);
@@ -389,7 +389,7 @@ impl Batcher {
         loop {
             match notifications.recv().await {
                 Ok(notifications) => {
-                    let wallets = lock(&self.0.wallets);
+                    let wallets = self.0.wallets.lock();
                     for &notification in notifications.iter() {
                         if let Some(reply_to) = wallets.get(&notification.session) {
                             let message = LeaderMessage::Notification(notification);

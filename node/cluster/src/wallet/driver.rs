@@ -12,12 +12,13 @@
 use std::borrow::Cow;
 use std::path::Path;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{future, io};
 
 use metrics::{counter, histogram};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -42,7 +43,6 @@ use super::metric_names;
 use super::recover::{recover, write_until_applied};
 use super::responses::{record_verdicts, records_of_response};
 use super::{Shared, WalletCounters, clock};
-use crate::sync::lock;
 use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletMessage};
 
 /// The poll interval.
@@ -210,7 +210,7 @@ impl Driver {
         self.in_flight.is_none()
             && matches!(self.link, Link::Open(_))
             && !self.shared.wallet.is_in_use()
-            && lock(&self.shared.waiting).is_empty()
+            && self.shared.waiting.lock().is_empty()
     }
 
     /// Advances the wallet's time, reacts to a lost session or lost journal records, and sends a batch if one is due.
@@ -391,7 +391,7 @@ impl Driver {
         }
         self.reopened_at = Some(Instant::now());
         tracing::warn!(session = self.session.0, "the ledger no longer knows this node's session");
-        let incremented = lock(&self.cluster.identity).next_incarnation();
+        let incremented = self.cluster.identity.lock().next_incarnation();
         if let Err(error) = incremented {
             return tracing::error!("cannot open a new session: {error}");
         }

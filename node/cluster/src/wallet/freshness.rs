@@ -9,12 +9,11 @@
 //! read from the node's own replica together with the revision.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tollgate_ratelimit::time::NodeTime;
-
-use crate::sync::lock;
 
 /// Requests wait for this long for the node to receive and compile a revision.
 /// Larger: a stuck node refuses late. Smaller: a large configuration gives 503s.
@@ -90,7 +89,7 @@ impl Freshness {
 
     /// Adds the newest renewal. It replaces the earlier ones even if it ends sooner, as a shortened permit does.
     pub(super) fn renew(&self, renewal: Renewal, now: NodeTime) {
-        let mut renewals = lock(&self.renewals);
+        let mut renewals = self.renewals.lock();
         let pending = &mut renewals.pending;
         let is_full = pending.len() >= MAX_PENDING;
         match pending.back_mut() {
@@ -103,7 +102,7 @@ impl Freshness {
     /// Cuts a permit down to the partition timeout. A node that receives no log entries
     /// hears of a new timeout only from its group, and revocations print their deadlines by the new one.
     pub(super) fn set_partition_timeout(&self, partition_ms: u64) {
-        let mut renewals = lock(&self.renewals);
+        let mut renewals = self.renewals.lock();
         renewals.partition_ms = Some(partition_ms);
         self.update(&mut renewals);
     }
@@ -113,7 +112,7 @@ impl Freshness {
         if self.is_current(now) {
             return ConfigAge::Current;
         }
-        let mut renewals = lock(&self.renewals);
+        let mut renewals = self.renewals.lock();
         self.update(&mut renewals);
         if self.is_current(now) {
             ConfigAge::Current
@@ -203,7 +202,7 @@ mod tests {
             served.set(revision.saturating_sub(500));
             freshness.renew(response(revision, now.plus(30_000)), now);
             assert_eq!(freshness.age(now), Current, "revision {revision}");
-            assert!(lock(&freshness.renewals).pending.len() <= MAX_PENDING);
+            assert!(freshness.renewals.lock().pending.len() <= MAX_PENDING);
         }
     }
 }

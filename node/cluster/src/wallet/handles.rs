@@ -4,10 +4,11 @@
 //! session. First it confirms its *claim*: the cluster's record that this process, and no other, runs as the node.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tollgate_ratelimit::Command;
@@ -23,7 +24,6 @@ use crate::claim::Claim;
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
-use crate::sync::lock;
 use crate::transport::refusal::Leader;
 use crate::transport::wallet::{self, WalletMessage};
 use crate::transport::{Lane, Peers, Target};
@@ -91,7 +91,7 @@ impl ClusterHandles {
                         newest,
                         "this incarnation number was already used; skipping ahead"
                     );
-                    incarnation = lock(&self.identity).skip_incarnations(newest).map_err(io::Error::other)?;
+                    incarnation = self.identity.lock().skip_incarnations(newest).map_err(io::Error::other)?;
                 }
                 Outcome::Rejected(Rejected::UnknownNode) => {
                     return Err(io::Error::other(
@@ -109,7 +109,7 @@ impl ClusterHandles {
     }
 
     pub(super) fn pending_session(&self) -> Opened {
-        pending_session(&lock(&self.identity))
+        pending_session(&self.identity.lock())
     }
 
     /// Fails if another process runs as this node.

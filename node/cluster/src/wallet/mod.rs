@@ -29,10 +29,11 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use metrics::histogram;
+use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
@@ -61,7 +62,6 @@ pub(crate) use self::recover::{unreported_rows, write_until_applied};
 pub(crate) use self::salvage::salvage;
 
 use crate::critical;
-use crate::sync::lock;
 
 /// The name of the journal's directory.
 const JOURNAL: &str = "journal";
@@ -254,7 +254,7 @@ impl NodeWallet {
 
     /// Stops immediately, as a crash would. The next run reports the remaining usage.
     pub async fn abandon(&self) {
-        let running = lock(&self.driver).take();
+        let running = self.driver.lock().take();
         if let Some(Running { stop: _, task }) = running {
             task.abort();
             let _ended = task.await;
@@ -345,7 +345,7 @@ impl NodeWallet {
         while !self.shared.wallet.drained() && self.has_session() && Instant::now() < deadline {
             sleep(DRAIN_POLL_INTERVAL).await;
         }
-        let running = lock(&self.driver).take();
+        let running = self.driver.lock().take();
         if let Some(Running { stop, task }) = running {
             let _already_stopped = stop.send(());
             // Even after the deadline, give the driver a moment to flush the journal or close the session.
@@ -383,7 +383,7 @@ impl Shared {
         let now = clock::now();
         let (sender, receiver) = oneshot::channel();
         // The wallet calls this before any result can exist, so `dispatch` always finds the sender.
-        let register_waiter = |ticket| _ = lock(&self.waiting).insert(ticket, sender);
+        let register_waiter = |ticket| _ = self.waiting.lock().insert(ticket, sender);
         match self.wallet.enqueue_with(parts, now.plus(max_wait_ms), now, register_waiter) {
             Enqueued::Pending(ticket) => {
                 self.wake.notify_one();
@@ -395,14 +395,14 @@ impl Shared {
 
     /// Cancels a waiting request.
     fn cancel(&self, ticket: Ticket) {
-        lock(&self.waiting).remove(&ticket);
+        self.waiting.lock().remove(&ticket);
         self.wallet.cancel(ticket);
     }
 
     /// Delivers results to the waiting requests.
     fn dispatch(&self, woken: Vec<WaitResult>) {
         for WaitResult { ticket, result } in woken {
-            let sender = lock(&self.waiting).remove(&ticket);
+            let sender = self.waiting.lock().remove(&ticket);
             if let Some(sender) = sender {
                 // If the request is gone, the result is dropped here, which releases its reservation.
                 let _receiver_dropped: Result<(), _> = sender.send(result);

@@ -288,7 +288,7 @@ fn difference(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
     use std::thread;
     use std::time::Duration;
 

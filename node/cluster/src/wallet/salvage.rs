@@ -5,9 +5,9 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tollgate_ratelimit::Command;
@@ -21,7 +21,6 @@ use crate::clock::stamp;
 use crate::raft::forward::Written;
 use crate::raft::types::Member;
 use crate::state::{Applied, Proposal};
-use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Lane, Method, Peers, Refusal, Target};
@@ -99,14 +98,14 @@ impl LeaderClient<'_> {
     async fn write(&self, command: Command) -> Outcome {
         let mut contacts = self.contacts.iter().cloned().cycle();
         loop {
-            let leader = lock(&self.leader).take();
+            let leader = self.leader.lock().take();
             let (node, member) = leader.or_else(|| contacts.next()).expect("there is a contact");
             let target = Target { node, address: member.address.clone(), lane: Lane::Control };
             let message = pack(&Proposal::Quota { at: stamp(), commands: vec![command.clone()] });
             match self.peers.call(&target, Method::Write, message, ATTEMPT_TIMEOUT).await {
                 Ok(response) => {
                     if let Ok(Written { applied: Applied::Quota(outcomes), .. }) = unpack(&response) {
-                        *lock(&self.leader) = Some((node, member));
+                        *self.leader.lock() = Some((node, member));
                         return outcomes.into_iter().next().unwrap_or_default();
                     }
                 }
@@ -117,7 +116,7 @@ impl LeaderClient<'_> {
                 Err(CallError::Refused(Refusal::NotLeader { leader: Some(Leader { node, member }) }))
                     if node != self.peers.local_id() =>
                 {
-                    *lock(&self.leader) = Some((node, member));
+                    *self.leader.lock() = Some((node, member));
                 }
                 Err(error) => tracing::debug!("cannot report the journal yet: {error}"),
             }

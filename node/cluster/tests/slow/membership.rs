@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::alias::{SnapshotOf, VoteOf};
@@ -13,6 +13,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use openraft::{Config, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, WriterThread};
@@ -43,19 +44,19 @@ struct LocalClient {
 
 impl Nodes {
     fn find(&self, id: NodeId) -> Option<Node> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+        self.0.lock().get(&id).cloned()
     }
 
     fn ids(&self) -> Vec<NodeId> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
+        self.0.lock().keys().copied().collect()
     }
 
     fn put(&self, id: NodeId, node: Node) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id, node);
+        self.0.lock().insert(id, node);
     }
 
     fn take(&self, id: NodeId) -> Option<Node> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id)
+        self.0.lock().remove(&id)
     }
 
     /// Returns the view that gossip would report.

@@ -13,9 +13,10 @@ mod history;
 mod write;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use ring::hmac;
 use tokio::sync::watch;
 use tollgate_cluster::formats;
@@ -152,7 +153,7 @@ impl Store {
 
     /// Returns the resources in this node's replica. Only entries that changed since the last call are decoded.
     pub fn view(&self) -> Arc<StoreView> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         let entries = self.member.node.replica().with_state(|state| state.resources().clone());
         if entries.revision() == cache.revision {
             return Arc::clone(&cache);
@@ -212,7 +213,7 @@ impl Store {
             ..CompileContext::empty()
         };
         let baseline = {
-            let mut newest = self.baseline.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut newest = self.baseline.lock();
             if newest.revision < view.revision {
                 let baseline = newest.baseline.update(&view.resources, context);
                 *newest = NewestBaseline { revision: view.revision, baseline };

@@ -5,9 +5,10 @@
 //! the same ID.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tollgate_cluster::state::State;
@@ -68,7 +69,7 @@ pub fn start(
 impl Checks {
     /// The latest comparison of each account.
     pub fn all(&self) -> Vec<Arc<Check>> {
-        self.lock().values().cloned().collect()
+        self.0.lock().values().cloned().collect()
     }
 
     /// The time and the report of each comparison, without its lines.
@@ -85,10 +86,6 @@ impl Checks {
         };
         self.all().iter().map(summary).collect()
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Check>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Checker {
@@ -100,7 +97,7 @@ impl Checker {
         // accounts to compare, so it drops all results.
         let accounts =
             || snapshot.billing_accounts.iter().filter(|account| is_leader && account.daily.is_some());
-        self.checks.lock().retain(|_, check| accounts().any(|account| *account == check.account));
+        self.checks.0.lock().retain(|_, check| accounts().any(|account| *account == check.account));
 
         for account in accounts() {
             let name = account.name.to_string();
@@ -109,7 +106,7 @@ impl Checker {
             let is_current = |check: &Arc<Check>| {
                 check.day == day && (check.report.error.is_none() || at_ms < check.at_ms + RETRY_MS)
             };
-            if self.checks.lock().get(&name).is_some_and(is_current) {
+            if self.checks.0.lock().get(&name).is_some_and(is_current) {
                 continue;
             }
 
@@ -123,7 +120,10 @@ impl Checker {
                     "cannot compare the ledger with the provider's reports: {error}"
                 );
             }
-            self.checks.lock().insert(name, Arc::new(Check { account: account.clone(), day, at_ms, report }));
+            self.checks
+                .0
+                .lock()
+                .insert(name, Arc::new(Check { account: account.clone(), day, at_ms, report }));
         }
 
         if is_leader { self.send_alerts() } else { Ok(()) }

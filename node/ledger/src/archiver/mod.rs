@@ -8,11 +8,12 @@ mod fetch;
 mod replace;
 mod rollups;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tollgate_cluster::state::archive::{Archive, Digest, Segment, Step};
 use tollgate_cluster::state::history::Record;
 use tollgate_runtime::threads;
@@ -72,7 +73,7 @@ impl Archiver {
             if shared.needs_rescan.swap(false, Ordering::Relaxed) {
                 fetcher.rescan();
             }
-            let _writing = shared.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _writing = shared.writing.lock();
             let close_result = closer.tick(&shared.setup);
             let replace_result = close::commit_replacements(&shared.setup);
             let fetch_result = fetcher.tick(&shared.setup);

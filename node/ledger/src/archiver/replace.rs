@@ -4,7 +4,6 @@
 //! This is how a person's names are replaced with pseudonyms in the ledger. `names` is the [`Pseudonymizer`] for that
 //! person. It is mutable, because it collects the person's consumers from the rows that it sees.
 
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::state::archive::{Digest, MAX_REPLACING, Replacement, Segment};
@@ -135,7 +134,7 @@ impl Archiver {
         {
             // Hold the lock until the replica has the offer. Otherwise the background thread could delete the files as
             // uncommitted.
-            let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _writing = self.writing.lock();
             for (one, content) in copies {
                 self.setup
                     .directory

@@ -1,11 +1,12 @@
 //! Makes backups on the leader, at an interval. The destination is the schedule's only memory: a new leader lists it to
 //! learn when the last backup started.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tollgate_cluster::backup::{BackupKey, encrypt};
 use tollgate_cluster::clock;
 use tollgate_cluster::identity::ClusterId;
@@ -100,7 +101,7 @@ impl Schedule {
 impl ScheduleStatus {
     /// The age of the newest scheduled backup. `None` if there is none, or if this node is not the leader.
     pub fn age(&self) -> Option<Duration> {
-        let newest = *self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = *self.newest.lock();
         newest.map(|started_at| id::age(started_at, clock::stamp()))
     }
 
@@ -110,7 +111,7 @@ impl ScheduleStatus {
     }
 
     fn set_newest(&self, started_at: Option<Timestamp>) {
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = started_at;
+        *self.newest.lock() = started_at;
     }
 }
 

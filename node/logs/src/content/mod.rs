@@ -23,11 +23,12 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tollgate_crds::ContentLog;
 use tollgate_runtime::{clock, threads};
 
@@ -159,7 +160,7 @@ impl ContentStore {
             body = Bytes::copy_from_slice(&body[..policy.max_bytes]);
         }
         let memory = self.memory.take(ENTRY_BYTES + body.len());
-        lock(&self.queue).push_back(Queued { policy: Arc::clone(policy), header, body, _memory: memory });
+        self.queue.lock().push_back(Queued { policy: Arc::clone(policy), header, body, _memory: memory });
         true
     }
 
@@ -175,7 +176,7 @@ impl ContentStore {
 
     /// The cipher for entries, with all versions of the cluster key so far. All nodes use the same keys.
     pub fn cipher(&self) -> Arc<Cipher> {
-        let mut cipher = self.cipher.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cipher = self.cipher.lock();
         while let Some(secret) = (self.setup.secret)(cipher.next_version()) {
             Arc::make_mut(&mut cipher).add(&secret);
         }
@@ -184,8 +185,8 @@ impl ContentStore {
 
     /// Encrypts and writes the queued entries, applies the retention and size limits, and updates `is_stalled`.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
-        let mut writer = lock(&self.writer);
-        let entries = std::mem::take(&mut *lock(&self.queue));
+        let mut writer = self.writer.lock();
+        let entries = std::mem::take(&mut *self.queue.lock());
         // The retention and size limits are applied before writing, to make room, and again afterwards.
         let maintained_before = writer.maintain(&self.setup, now_ms);
 
@@ -220,14 +221,14 @@ impl ContentStore {
 
     /// Puts entries back at the front of the queue.
     fn requeue(&self, mut entries: VecDeque<Queued>) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         entries.append(&mut queue);
         *queue = entries;
     }
 
     /// Uploads what has not been exported yet.
     pub fn export(&self) -> io::Result<()> {
-        let _only_export = lock(&self.exporting);
+        let _only_export = self.exporting.lock();
         for log_file in self.unexported() {
             let Some(export) = &self.setup.export else {
                 let policy = &log_file.policy;
@@ -316,8 +317,8 @@ impl ContentStore {
         };
         let mut count = {
             // The writer's lock ensures that no entry is between the queue and a file.
-            let _write_guard = lock(&self.writer);
-            let mut queue = lock(&self.queue);
+            let _write_guard = self.writer.lock();
+            let mut queue = self.queue.lock();
             let before = queue.len();
             queue.retain(|queued| !is_named(&queued.header));
             (before - queue.len()) as u64
@@ -335,8 +336,4 @@ impl ContentStore {
         }
         Ok(count)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

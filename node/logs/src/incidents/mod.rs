@@ -11,9 +11,10 @@ mod pseudonymize;
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::selector::{matches, matches_name};
@@ -267,7 +268,7 @@ impl Incidents {
 
         // The files are listed under the write lock, so that no record is missed on its way from the queue to a file.
         let (unwritten, hours) = {
-            let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _write_guard = self.writing.lock();
             let hours = self.files.list();
             let pending = self.pending();
             let overflows = pending.similar.values().filter_map(|tally| tally.overflow.as_ref());
@@ -284,7 +285,7 @@ impl Incidents {
         self.write(clock::unix_ms() + MINUTE_MS)?;
         let mut changed = 0;
         for (name, _) in self.files.list() {
-            let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _write_guard = self.writing.lock();
             let rewritten = self.files.rewrite(&name, |incident| names.incident(incident));
             changed += rewritten.map_err(|error| format!("cannot rewrite an incident file: {error}"))?;
         }
@@ -293,7 +294,7 @@ impl Incidents {
 
     /// Appends the pending records to the files, and removes old files once per minute.
     fn write(&self, now_ms: u64) -> Result<(), String> {
-        let mut last_pruned_minute = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_pruned_minute = self.writing.lock();
         let minute = now_ms / MINUTE_MS;
         let records = {
             let mut pending = self.pending();
@@ -311,7 +312,7 @@ impl Incidents {
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

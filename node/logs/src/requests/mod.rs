@@ -19,10 +19,11 @@ mod search;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_runtime::workers::PerWorker;
 use tollgate_runtime::{clock, threads};
 
@@ -100,7 +101,7 @@ impl RequestLog {
 
     /// Buffers a record.
     pub fn record(&self, request: &Request<'_>) {
-        let mut shard = lock(self.shards.local());
+        let mut shard = self.shards.local().lock();
         if shard.len() < MAX_SHARD_BYTES {
             request.write(&mut shard);
         } else {
@@ -115,10 +116,10 @@ impl RequestLog {
 
     /// Writes the buffered records, and applies the limits.
     pub fn write(&self, now_ms: u64) -> io::Result<()> {
-        let Writer { files, spare } = &mut *lock(&self.writer);
+        let Writer { files, spare } = &mut *self.writer.lock();
         let mut result = Ok(());
         for shard in self.shards.all() {
-            std::mem::swap(&mut *lock(shard), spare);
+            std::mem::swap(&mut *shard.lock(), spare);
             if !spare.is_empty()
                 && let Err(error) = files.append(spare, now_ms)
             {
@@ -134,7 +135,7 @@ impl RequestLog {
     /// Puts all records into sealed files. Those on disk are sealed even if the buffered ones cannot be written.
     pub(crate) fn seal(&self) -> io::Result<()> {
         let written = self.write(clock::unix_ms());
-        let sealed = lock(&self.writer).files.seal();
+        let sealed = self.writer.lock().files.seal();
         written.and(sealed)
     }
 
@@ -147,7 +148,7 @@ impl RequestLog {
 
         // List both kinds of file under the lock, so that no row is missed while its file is being sealed.
         let (open, sealed_files): (Vec<_>, _) = {
-            let _nothing_is_sealed = lock(&self.writer);
+            let _nothing_is_sealed = self.writer.lock();
             let open = files::open_files(&self.directory).into_iter().map(|(_, path)| File::open(path));
             (open.collect(), files::sealed_files(&self.directory))
         };
@@ -188,7 +189,7 @@ impl RequestLog {
         self.seal()?;
         let mut changed = 0;
         for (name, _) in files::sealed_files(&self.directory) {
-            let _nothing_is_deleted = lock(&self.writer);
+            let _nothing_is_deleted = self.writer.lock();
             match self.rewrite(&name, names) {
                 // A damaged file is deleted, because it is unknown whom it names.
                 Err(error)
@@ -231,10 +232,6 @@ fn search_open(mut file: File, page: &mut Page<'_>) -> io::Result<()> {
     file.read_to_end(&mut bytes)?;
     let rows: Vec<_> = files::rows(&bytes).collect();
     rows.into_iter().rev().try_for_each(|row| page.offer(row))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use tollgate_api::mcp::{Kind, LISTEN, Message, add_stateless_meta};
 use tollgate_pipeline::CheckedMessage;
 
 use super::{Client, Closed, Connection, Transport, questions, roots};
-use crate::sync::lock;
 use crate::transport::{Failure, within};
 
 /// A server that does not respond to a ping within this time is replaced.
@@ -52,7 +51,7 @@ impl Connection {
             return Err(Failure::SessionLost);
         }
 
-        let added = lock(&self.mux).add_call(request.method(), client.clone());
+        let added = self.mux.lock().add_call(request.method(), client.clone());
         let (id, inbox) =
             added.ok_or_else(|| Failure::NotSent("it has too many open requests".to_owned()))?;
         request.set_id(&id);
@@ -163,7 +162,7 @@ impl OpenCall {
 
     /// Declines the server's requests that the client can no longer receive, so that the server does not wait for it.
     pub(super) fn disconnect(&mut self) {
-        lock(&self.connection.mux).disconnect(self.id);
+        self.connection.mux.lock().disconnect(self.id);
         while let Ok(message) = self.inbox.try_recv() {
             match message.kind() {
                 Kind::Request { .. } => questions::decline(&self.connection, &message),
@@ -193,13 +192,13 @@ impl Drop for OpenCall {
             self.disconnect();
         }
         let connection = &self.connection;
-        lock(&connection.mux).remove(self.id);
+        connection.mux.lock().remove(self.id);
         if self.has_ended() || !can_send {
             return;
         }
 
         // The call ends without a response, so stop waiting for the client's answers to its questions.
-        let questions = lock(&connection.mux).questions_of(self.id);
+        let questions = connection.mux.lock().questions_of(self.id);
         for question in questions {
             connection.broker.state.waiters.withdraw(question);
         }

@@ -32,7 +32,6 @@ use super::questions::{self, INPUT_TIMEOUT};
 use super::waiters::Reply;
 use super::{Client, Connection, Event, roots, streamable};
 use crate::session::hash;
-use crate::sync::lock;
 use crate::transport::{CALL_TIMEOUT, Failure, within};
 
 /// The max number of input rounds in one call.
@@ -257,7 +256,7 @@ impl Exchange {
             let uri = self.request.params().text("uri").unwrap_or_default();
             connection.subscriptions.remove(&self.client.id, &uri);
         }
-        lock(&connection.mux).record_task(&self.request, &response);
+        connection.mux.lock().record_task(&self.request, &response);
         response.set_id(self.request.id_or_null());
         if self.client.is_stateless && !connection.is_stateless() {
             add_stateless_fields(method, &mut response);

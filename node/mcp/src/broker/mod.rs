@@ -32,16 +32,16 @@ mod subscriptions;
 mod waiters;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tollgate_api::mcp::{Fields, Kind, Message, ParamHeaders};
 use tollgate_pipeline::CheckedMessage;
 
 use super::session::BackendSession;
-use super::sync::lock;
 use super::transport::{Failure, SHORT_TIMEOUT, Target, within};
 use mux::Mux;
 pub(crate) use operation::{Action, Client, Event, Events, Operation, Spec};
@@ -126,7 +126,7 @@ impl Connection {
     }
 
     fn target(&self) -> Arc<Target> {
-        Arc::clone(&lock(&self.target))
+        Arc::clone(&self.target.lock())
     }
 
     fn is_stateless(&self) -> bool {
@@ -172,13 +172,13 @@ impl Connection {
     /// Routes a message from the server. `origin` is the call on whose stream it arrived.
     fn dispatch(self: &Arc<Self>, message: Message, origin: Option<u64>) {
         match message.kind() {
-            Kind::Response => lock(&self.mux).respond(message),
+            Kind::Response => self.mux.lock().respond(message),
             Kind::Request { .. } => questions::route(self, message, origin),
             Kind::Notification { method } => {
                 if method.ends_with("/list_changed") {
                     self.broker.state.list_cache.invalidate(&self.target().key);
                 }
-                lock(&self.mux).notify(message, origin, &self.subscriptions);
+                self.mux.lock().notify(message, origin, &self.subscriptions);
             }
         }
     }
@@ -190,7 +190,7 @@ impl Connection {
     /// Whether the connection has no calls and no listener that needs it, and has not been used for `timeout`. A
     /// listener alone does not keep a process running, because editors listen for as long as they are open.
     fn is_idle(&self, timeout: Duration) -> bool {
-        let mux = lock(&self.mux);
+        let mux = self.mux.lock();
         let is_needed = mux.has_listeners() && (self.program().is_none() || !self.subscriptions.is_empty());
         !is_needed && mux.unused_since().is_some_and(|since| since.elapsed() >= timeout)
     }

@@ -20,7 +20,6 @@ use super::exchange::{Exchange, call_owner};
 use super::waiters::Reply;
 use super::{Broker, Closed, Connection, QuestionId, Transport, streamable, subscriptions};
 use crate::session::BackendSession;
-use crate::sync::lock;
 use crate::transport::{Failure, SHORT_TIMEOUT, Target};
 
 /// The max number of events queued for a slow client.
@@ -273,7 +272,7 @@ async fn listen(
 
     let mut connection = slot.connect(broker, spec).await?;
     loop {
-        let (id, mut inbox) = lock(&connection.mux).add_listener(Arc::clone(&client), filter.clone());
+        let (id, mut inbox) = connection.mux.lock().add_listener(Arc::clone(&client), filter.clone());
         let listening = Listening { connection: Arc::clone(&connection), id, client: &client };
         // `added` has the URIs that are within the subscription limits. A session-based server must be told of each.
         let mut added = Vec::new();
@@ -331,7 +330,7 @@ struct Listening<'a> {
 
 impl Drop for Listening<'_> {
     fn drop(&mut self) {
-        lock(&self.connection.mux).remove(self.id);
+        self.connection.mux.lock().remove(self.id);
         if self.client.is_stateless {
             self.connection.subscriptions.remove_client(&self.client.id);
         }

@@ -7,10 +7,11 @@
 //! none that is usable, and concurrent requests wait for the same attempt.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 use tollgate_crds::McpTransport;
@@ -19,7 +20,6 @@ use super::programs::{Installed, Programs};
 use super::subscriptions::Subscriptions;
 use super::{Broker, Closed, Connection, Spec, open, process};
 use crate::session::BackendSession;
-use crate::sync::lock;
 use crate::transport::{Failure, Target};
 
 /// The max number of connections on one node.
@@ -114,7 +114,7 @@ impl Pool {
             key.capabilities = String::new();
         }
 
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         let slot = slots.entry(key).or_insert_with_key(|key| {
             let phase = watch::Sender::new(Phase::New);
             let subscriptions = Subscriptions::default();
@@ -124,19 +124,19 @@ impl Pool {
     }
 
     pub(super) fn add(&self, key: &Key, connection: &Arc<Connection>) {
-        lock(&self.connections).push((key.clone(), Arc::downgrade(connection)));
+        self.connections.lock().push((key.clone(), Arc::downgrade(connection)));
     }
 
     /// The open connections that `filter` accepts.
     fn find(&self, filter: impl Fn(&Key) -> bool) -> Vec<Arc<Connection>> {
-        let connections = lock(&self.connections);
+        let connections = self.connections.lock();
         let found = connections.iter().filter(|(key, _)| filter(key)).filter_map(|(_, weak)| weak.upgrade());
         found.filter(|connection| connection.closed.borrow().is_none()).collect()
     }
 
     /// Makes room for one more connection, by closing the least recently used one if needed.
     pub(super) fn reserve_connection(&self) -> Result<(), Failure> {
-        let is_full = lock(&self.connections).len() >= MAX_CONNECTIONS;
+        let is_full = self.connections.lock().len() >= MAX_CONNECTIONS;
         if is_full && !try_evict(&self.find(|_| true)) {
             return Err(Failure::NotSent(format!(
                 "this node's {MAX_CONNECTIONS} MCP connections are all busy"
@@ -175,7 +175,7 @@ impl Pool {
         for connection in self.find(|key| key.session.as_deref() == Some(session)) {
             connection.close(Closed::Unused);
         }
-        for slot in lock(&self.slots).values() {
+        for slot in self.slots.lock().values() {
             // A client with a session uses the session's ID as its own.
             slot.subscriptions.remove_client(session);
         }
@@ -209,7 +209,7 @@ impl Pool {
             // The stdio server's configuration, or `None` for an HTTP connection.
             let installed = connection.program();
             let idle_timeout = installed.map_or(IDLE_TIMEOUT, |installed| installed.program.idle_timeout);
-            let is_unused = lock(&connection.mux).unused_since().is_some();
+            let is_unused = connection.mux.lock().unused_since().is_some();
             let is_outdated = installed.is_some_and(|installed| !self.programs.is_current(installed));
             if is_outdated {
                 connection.close(Closed::Failed("its configuration has changed".to_owned()));
@@ -222,16 +222,16 @@ impl Pool {
 
         let is_open =
             |weak: &Weak<Connection>| weak.upgrade().is_some_and(|open| open.closed.borrow().is_none());
-        lock(&self.connections).retain(|(_, weak)| is_open(weak));
+        self.connections.lock().retain(|(_, weak)| is_open(weak));
         // Keep a slot while a request holds it or its connection is usable.
-        lock(&self.slots).retain(|_, slot| Arc::strong_count(slot) > 1 || slot.current().is_some());
+        self.slots.lock().retain(|_, slot| Arc::strong_count(slot) > 1 || slot.current().is_some());
     }
 }
 
 /// Closes the least recently used connection that has no calls. Returns `false` if there is none.
 fn try_evict(connections: &[Arc<Connection>]) -> bool {
     let open = connections.iter().filter(|connection| is_past_handshake(connection));
-    let unused = open.filter_map(|connection| Some((lock(&connection.mux).unused_since()?, connection)));
+    let unused = open.filter_map(|connection| Some((connection.mux.lock().unused_since()?, connection)));
     let Some((_, oldest)) = unused.min_by_key(|(since, _)| *since) else { return false };
     oldest.close(Closed::Unused);
     true
@@ -257,7 +257,7 @@ impl Slot {
         match self.next_step() {
             Step::Use(connection) => {
                 // The address or the credentials may have changed since the connection was opened.
-                *lock(&connection.target) = Arc::new(spec.target.clone());
+                *connection.target.lock() = Arc::new(spec.target.clone());
                 return Ok(connection);
             }
             Step::Open { is_first } => {

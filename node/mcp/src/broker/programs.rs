@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tollgate_config::mcp_servers::{self, Program};
 use tollgate_config::read_files_as_is;
 
-use crate::sync::lock;
 use crate::transport::Failure;
 
 /// The min time between two periodic reads of the files.
@@ -58,19 +58,19 @@ impl Programs {
     }
 
     fn find(&self, name: &str) -> Option<Arc<Installed>> {
-        lock(&self.by_file).values().flatten().find(|installed| installed.program.name == name).cloned()
+        self.by_file.lock().values().flatten().find(|installed| installed.program.name == name).cloned()
     }
 
     /// Reads the files again, unless that was done within `interval`. A file that cannot be read keeps its last valid
     /// servers, as the route does.
     fn reload_after(&self, interval: Duration) {
-        let mut read_at = lock(&self.read_at);
+        let mut read_at = self.read_at.lock();
         if read_at.is_some_and(|at| at.elapsed() < interval) {
             return;
         }
 
         let mut by_file = BTreeMap::new();
-        let previous = lock(&self.by_file).clone();
+        let previous = self.by_file.lock().clone();
         for file in read_files_as_is(&self.paths) {
             let parsed = file.text.ok().and_then(|text| mcp_servers::parse(&file.path, &text)?.ok());
             let Some(parsed) = parsed else {
@@ -87,7 +87,7 @@ impl Programs {
             };
             by_file.insert(file.path, parsed.into_programs().map(install).collect());
         }
-        *lock(&self.by_file) = by_file;
+        *self.by_file.lock() = by_file;
         *read_at = Some(Instant::now());
     }
 }

@@ -14,7 +14,6 @@ use tollgate_pipeline::CheckedMessage;
 
 use super::mux::Recipient;
 use super::{Connection, QuestionId, roots};
-use crate::sync::lock;
 
 /// How long to wait for the client's input, which may come from a person.
 pub(super) const INPUT_TIMEOUT: Duration = Duration::from_mins(10);
@@ -40,7 +39,7 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
             "too many open requests to the client",
         ));
     };
-    let recipient = lock(&connection.mux).recipient(origin);
+    let recipient = connection.mux.lock().recipient(origin);
     if let Some(recipient) = recipient {
         return ask(connection, request, recipient, permit);
     }
@@ -48,7 +47,7 @@ pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Opti
     tokio::spawn(async move {
         for _ in 0..MAX_RETRIES {
             sleep(RETRY_INTERVAL).await;
-            let recipient = lock(&connection.mux).recipient(None);
+            let recipient = connection.mux.lock().recipient(None);
             if let Some(recipient) = recipient {
                 return ask(&connection, request, recipient, permit);
             }
@@ -109,7 +108,7 @@ fn ask_in_session(
         let failure = CheckedMessage::failure(&server_id, REFUSED, "the client is not reading");
         return answer(connection, recipient_id, failure);
     }
-    lock(&connection.mux).add_question(&server_id, recipient, waiter.id);
+    connection.mux.lock().add_question(&server_id, recipient, waiter.id);
 
     // The wait is independent of the call, which may end first.
     let connection = Arc::clone(connection);
@@ -141,7 +140,7 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
 
 /// Sends the response of `recipient` to the server.
 pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: CheckedMessage) {
-    lock(&connection.mux).end_question(response.id_or_null(), recipient);
+    connection.mux.lock().end_question(response.id_or_null(), recipient);
     // Remove the roots that a stdio server must not open.
     response.edit_result(|result| roots::restrict(connection, result));
     connection.write_later(response);

@@ -19,7 +19,6 @@ use tollgate_pipeline::CheckedMessage;
 
 use super::{Closed, Connection, Transport};
 use crate::session::BackendSession;
-use crate::sync::lock;
 use crate::transport::{
     Backoff, CALL_TIMEOUT, EventReader, Failure, Outgoing, SHORT_TIMEOUT, encode_header_value,
     is_event_stream, read_response,
@@ -193,7 +192,7 @@ pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<(
 
 /// Copies a tool call's arguments into the `Mcp-Param-*` headers that the tool declares.
 fn add_param_headers(connection: &Connection, message: &Message, outgoing: &mut Outgoing) {
-    let known = lock(&connection.param_headers);
+    let known = connection.param_headers.lock();
     if known.is_empty() || message.method() != "tools/call" {
         return;
     }
@@ -214,7 +213,7 @@ pub(super) fn learn_param_headers(connection: &Connection, method: &str, respons
         return;
     }
     let tools = response.result_fields().and_then(|result| result.list("tools")).unwrap_or_default();
-    let mut known = lock(&connection.param_headers);
+    let mut known = connection.param_headers.lock();
     for tool in tools.iter().filter_map(|tool| serde_json::from_str::<Value>(tool.get()).ok()) {
         let name = tool["name"].as_str().unwrap_or_default();
         let headers = ParamHeaders::read(&tool["inputSchema"]);

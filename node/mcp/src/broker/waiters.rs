@@ -5,9 +5,10 @@
 //! and repeats the request with the answer and that result's `requestState`.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tollgate_api::mcp::Message;
@@ -15,7 +16,6 @@ use tollgate_pipeline::CheckedMessage;
 
 use super::{Broker, Event};
 use crate::session::StateCipher;
-use crate::sync::lock;
 
 /// The encryption scope of `requestState`. It is not a valid route name.
 const STATE_SCOPE: &str = "requestState";
@@ -79,13 +79,13 @@ impl Waiters {
     pub(super) fn register(&self, broker: &Broker, owner: String) -> Waiter {
         let id = QuestionId { token: rand::random(), node: Some(broker.node_id()) };
         let (sender, reply) = oneshot::channel();
-        lock(&self.questions).insert(id.token, Pending { owner, sender });
+        self.questions.lock().insert(id.token, Pending { owner, sender });
         Waiter { id, broker: broker.clone(), reply }
     }
 
     /// Returns `false` if no question of an accepted owner has this ID.
     pub(super) fn deliver(&self, id: QuestionId, is_owner: impl Fn(&String) -> bool, reply: Reply) -> bool {
-        let mut questions = lock(&self.questions);
+        let mut questions = self.questions.lock();
         if !questions.get(&id.token).is_some_and(|pending| is_owner(&pending.owner)) {
             return false;
         }
@@ -94,20 +94,20 @@ impl Waiters {
 
     /// Ends the wait for a question without a reply.
     pub(super) fn withdraw(&self, id: QuestionId) {
-        lock(&self.questions).remove(&id.token);
+        self.questions.lock().remove(&id.token);
     }
 
     /// Makes a request cancellable for as long as the result is kept.
     pub(super) fn track(&self, broker: &Broker, session: &str, request: &RawValue) -> Running {
         let key = RequestKey { session: session.to_owned(), request: request.get().to_owned() };
         let cancelled = Arc::new(Notify::new());
-        lock(&self.running).insert(key.clone(), Arc::clone(&cancelled));
+        self.running.lock().insert(key.clone(), Arc::clone(&cancelled));
         Running { cancelled, broker: broker.clone(), key }
     }
 
     /// Cancels all requests of a session that run on this node.
     pub(crate) fn cancel_all(&self, session: &str) {
-        for (key, cancelled) in lock(&self.running).iter() {
+        for (key, cancelled) in self.running.lock().iter() {
             if key.session == session {
                 cancelled.notify_one();
             }
@@ -116,7 +116,7 @@ impl Waiters {
 
     /// Returns `false` if the request is not running on this node.
     pub(crate) fn cancel(&self, session: &str, request: &str) -> bool {
-        let running = lock(&self.running);
+        let running = self.running.lock();
         let key = RequestKey { session: session.to_owned(), request: request.to_owned() };
         let Some(cancelled) = running.get(&key) else { return false };
         cancelled.notify_one();
@@ -138,7 +138,7 @@ impl Drop for Waiter {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let mut running = lock(&self.broker.state.waiters.running);
+        let mut running = self.broker.state.waiters.running.lock();
         // The client may have reused the ID.
         if running.get(&self.key).is_some_and(|cancelled| Arc::ptr_eq(cancelled, &self.cancelled)) {
             running.remove(&self.key);

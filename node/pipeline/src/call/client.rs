@@ -1,11 +1,12 @@
 //! A client's address and TLS certificate, which are known before its request is authenticated.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
+use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tollgate_crds::{ClientValidation, InboundPort, Protocol};
 
@@ -69,7 +70,7 @@ impl ClientCertificate {
     /// Repeats the handshake's verification, because a connection can outlast the certificate, its CA and the
     /// listener's settings. The last result is reused for `RECHECK_INTERVAL`, unless the settings have changed.
     pub(crate) fn is_valid(&self, validation: &Arc<ClientValidation>) -> bool {
-        let mut last = self.last_check.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last_check.lock();
         if let Some(check) = &*last
             && Arc::ptr_eq(&check.validation, validation)
             && check.at.elapsed() <= RECHECK_INTERVAL

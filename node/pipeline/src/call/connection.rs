@@ -4,10 +4,11 @@
 //! The consumer (`Principal`) is unknown when a connection is accepted. The first request that authenticates on it
 //! *claims* it, which takes one permit from that consumer's share of the connection pool.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use metrics::gauge;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tollgate_telemetry::metrics::CLIENT_CONNECTIONS;
 
@@ -45,7 +46,7 @@ impl Connection {
             return Ok(());
         }
 
-        let mut permit = self.permit.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut permit = self.permit.lock();
         // A concurrent request may have claimed the connection since the check above.
         if permit.amount() == 0 {
             let claimed = permit.assign(principal).and_then(|()| permit.grow(1));

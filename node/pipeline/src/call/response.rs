@@ -6,14 +6,15 @@
 //! client has disconnected.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::SetOnce;
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange;
@@ -117,21 +118,21 @@ impl ClientLink {
     }
 
     fn queueing(&self) -> MutexGuard<'_, Option<Queueing>> {
-        self.queueing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queueing.lock()
     }
 
     /// Registers the current attempt, so that [`ClientLink::leave`] can report a disconnect to its `observation`. That
     /// is needed only if the attempt outlives the client.
     pub(crate) fn wait_for(&self, observation: &Observation) {
         if self.needs_final_usage.load(Ordering::Relaxed) {
-            *self.attempt.lock().unwrap_or_else(PoisonError::into_inner) = Some(observation.abandonment());
+            *self.attempt.lock() = Some(observation.abandonment());
         }
     }
 
     /// Records that the client has disconnected while the attempt goes on.
     pub(crate) fn leave(&self) {
         self.is_gone.store(true, Ordering::Relaxed);
-        if let Some(attempt) = self.attempt.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(attempt) = self.attempt.lock().take() {
             attempt.report();
         }
     }

@@ -3,8 +3,9 @@
 //! An `Account` here is the gateway's own record of how to charge a request. The ledger's `Account` column is something
 //! else: the account at the provider that receives the bill.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tollgate_api::model_rules::ModelRules;
 use tollgate_crds::{Backend, BudgetRequest, ModelFacts, Price, PriceOrigin, PriceTable};
 use tollgate_identity::consumer::{ANONYMOUS, key_name};

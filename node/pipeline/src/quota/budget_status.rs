@@ -4,8 +4,6 @@
 //! This node's replica of the quota state has the spend that all nodes have reported. This node's unreported spend is
 //! added to that, so that clients see their own requests at once.
 
-use std::sync::PoisonError;
-
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock::stamp;
 use tollgate_crds::CompiledBudget;
@@ -111,7 +109,7 @@ pub(super) fn budget_status(
 
     let own_lease = OwnLease::of(&bucket.local_bucket, now);
     let lease = own_lease.map(|lease| lease.id);
-    let mut cached = bucket.cache.budget_status.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cached = bucket.cache.budget_status.lock();
     let is_stale = |entry: &CachedBudgetStatus| {
         entry.lease != lease || now.since(entry.at) >= entry.replicated.status.ttl_ms(bucket)
     };

@@ -1,9 +1,9 @@
 //! Remembers the scarce budgets on which this node has recently reserved far more than a request is likely to use.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tollgate_crds::CompiledBudget;
 
 /// How long a large reservation is remembered. Most responses take less time.
@@ -16,7 +16,7 @@ pub struct LargeReservations(Mutex<HashMap<String, Instant>>);
 impl LargeReservations {
     /// Records a request for a large reservation.
     pub(crate) fn record<'a>(&self, budgets: impl Iterator<Item = &'a CompiledBudget>) {
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.0.lock();
         for budget in budgets {
             let is_new = latest.insert(budget.budget.name.clone(), Instant::now()).is_none();
             // Expired entries are removed only when the map grows to a power of two, which amortizes the scan.
@@ -28,7 +28,7 @@ impl LargeReservations {
 
     /// Whether any of these budgets has had a large reservation recently.
     pub(crate) fn has_recent<'a>(&self, mut budgets: impl Iterator<Item = &'a CompiledBudget>) -> bool {
-        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = self.0.lock();
         budgets.any(|budget| latest.get(&budget.budget.name).is_some_and(|at| at.elapsed() < LIFETIME))
     }
 }

@@ -9,7 +9,7 @@
 //! available lease plus the *unleased* amount, which the wallet could still get.
 
 use std::cell::RefCell;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use hashbrown::HashMap;
 use tollgate_cluster::formats;
@@ -197,7 +197,7 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
 
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
 pub(super) fn remaining(member: &Member, bucket: &RequestBucket, now: NodeTime) -> Remaining {
-    let mut cached = bucket.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cached = bucket.cache.balance.lock();
     with_own_lease(bucket, now, |leased| {
         // A change of this node's lease also changes the unleased amount, so it invalidates the cached value.
         let is_fresh = |entry: &&CachedBalance| {

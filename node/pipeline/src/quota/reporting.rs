@@ -1,8 +1,6 @@
 //! Selects the budgets whose balances are reported to the client. All budgets of a request are compared periodically.
 //! Between comparisons, only the budgets that were closest to exhaustion are read.
 
-use std::sync::PoisonError;
-
 use smallvec::SmallVec;
 use tollgate_cluster::member::Member;
 use tollgate_crds::ReservationMode;
@@ -29,7 +27,7 @@ pub(crate) fn reported_budgets(
     buckets: &RequestBuckets,
 ) -> SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> {
     let now = member.wallet.now();
-    let mut scarcest = buckets.scarcest.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut scarcest = buckets.scarcest.lock();
     if let Some(Scarcest { indices, .. }) = scarcest.as_ref().filter(|cached| now < cached.until) {
         return indices
             .iter()

@@ -2,9 +2,10 @@
 //! request.
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use http::HeaderMap;
+use parking_lot::Mutex;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_crds::CompiledBudget;
@@ -59,7 +60,7 @@ impl RequestBucket {
     /// Writes Tollgate's own budget headers.
     pub(crate) fn write_headers(&self, budget_status: BudgetStatus, headers: &mut HeaderMap) {
         let budget = &self.budget.budget;
-        let mut cached = self.cache.headers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cache.headers.lock();
         cached.write(&budget.name, &budget.unit, budget_status, headers);
     }
 }

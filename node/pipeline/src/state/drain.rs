@@ -9,11 +9,12 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use hashbrown::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 use tollgate_runtime::workers;
 
 /// The number of parts of a signal. On a machine with more workers, some of them share one.
@@ -139,7 +140,7 @@ impl Drop for Waiter {
 
 impl Shard {
     fn wakers(&self) -> MutexGuard<'_, Wakers> {
-        self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wakers.lock()
     }
 }
 

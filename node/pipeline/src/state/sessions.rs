@@ -4,11 +4,12 @@
 //! name only its parent, so nodes remember which run each subagent belongs to, and ask each other about it.
 
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
 use lru::LruCache;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tollgate_cluster::member::Member;
 use tollgate_crds::NO_SESSION;
@@ -48,11 +49,11 @@ impl Lineage {
     }
 
     fn run_of(&self, agent: &str) -> Option<Arc<str>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(agent).cloned()
+        self.0.lock().get(agent).cloned()
     }
 
     fn record(&self, agent: Arc<str>, run: &Arc<str>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).put(agent, Arc::clone(run));
+        self.0.lock().put(agent, Arc::clone(run));
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -48,7 +48,7 @@ pub async fn run(gateway: Arc<Gateway>, monitors: Monitors) {
         let region = Region::of(&peers.borrow(), node.id());
         let was_avoided = std::mem::take(&mut avoided);
         let mut reports = Vec::new();
-        for (name, monitor) in &*monitors.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (name, monitor) in &*monitors.lock() {
             let address = monitor.id();
             let first_new = reports.len();
             monitor.with(|health, now_ms| {

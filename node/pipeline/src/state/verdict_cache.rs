@@ -4,10 +4,10 @@
 //! It also caches whether each service supports everything that its Guardrail rule asks it to detect.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use tollgate_guardrails::Finding;
 
 const MAX_BYTES: usize = 32 << 20;
@@ -40,26 +40,26 @@ impl Default for VerdictCache {
 
 impl VerdictCache {
     pub(crate) fn get(&self, key: &Key) -> Option<Vec<Finding>> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         let (inserted, findings) = entries.by_key.get(key)?;
         (inserted.elapsed() < TTL).then(|| findings.clone())
     }
 
     /// Whether the service supports all that its rule lists. `None` if the service must be asked.
     pub(crate) fn is_supported(&self, service: &str) -> Option<bool> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         let (asked, has_all) = entries.support.get(service)?;
         (asked.elapsed() < SUPPORT_TTL).then_some(*has_all)
     }
 
     pub(crate) fn set_supported(&self, service: &str, has_all: bool) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         entries.support.retain(|_, (asked, _)| asked.elapsed() < SUPPORT_TTL);
         entries.support.insert(service.to_owned(), (Instant::now(), has_all));
     }
 
     pub(crate) fn insert(&self, key: Key, findings: Vec<Finding>) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         entries.bytes += size(&findings);
         if let Some((_, replaced)) = entries.by_key.put(key, (Instant::now(), findings)) {
             entries.bytes -= size(&replaced);

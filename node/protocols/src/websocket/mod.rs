@@ -10,10 +10,11 @@ mod responses;
 mod socket;
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use hyper::upgrade::OnUpgrade;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tollgate_telemetry::context::RequestContext;
@@ -48,7 +49,7 @@ type Start = Box<dyn FnOnce(watch::Receiver<bool>) -> Pin<Box<dyn Future<Output 
 impl Session {
     /// Serves the connection until it closes. Later calls do nothing.
     pub async fn run(&self, draining: watch::Receiver<bool>) {
-        let start = self.0.lock().ok().and_then(|mut start| start.take());
+        let start = self.0.lock().take();
         if let Some(start) = start {
             start(draining).await;
         }

@@ -11,9 +11,10 @@ use std::cell::Cell;
 use std::io;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::watch;
 
@@ -82,7 +83,7 @@ impl Workers {
     /// Stops all workers and joins their threads. In-flight requests are dropped, which settles their reservations.
     pub fn stop(&self) {
         let _sent = self.stop.send(true);
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = self.threads.lock();
         for (thread, worker) in threads.drain(..).zip(self.all.iter()) {
             // A stuck worker would keep the process from exiting.
             if !worker.monitor.status().is_stuck() {

@@ -4,10 +4,11 @@
 //! however many are ready. So a busy worker *responds* at once, and only a stuck one does not. The ping then yields,
 //! which puts it behind all ready tasks. The time until it ends is the worker's *lag*.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
@@ -133,7 +134,7 @@ impl Monitor {
     }
 
     fn lags(&self) -> MutexGuard<'_, Lags> {
-        self.lags.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lags.lock()
     }
 }
 

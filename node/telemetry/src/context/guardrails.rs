@@ -4,9 +4,10 @@
 //! [`PendingCheck`]. The finished context is moved into it, and is recorded with the late results when the last
 //! reference to the check is dropped.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{EndReason, RequestContext};
@@ -139,25 +140,21 @@ impl Results {
 
 impl PendingCheck {
     pub fn add(&self, results: &Results) {
-        self.lock().results.extend(results);
+        self.0.lock().results.extend(results);
     }
 
     pub fn refuse(&self, refusal: Refused) {
-        self.lock().refusal = Some(refusal);
+        self.0.lock().refusal = Some(refusal);
     }
 
     /// Changes the prompt and response that are attached to the request's trace span.
     pub fn with_content(&self, change: impl FnOnce(&mut SpanContent)) {
-        change(self.lock().content.get_or_insert_default());
+        change(self.0.lock().content.get_or_insert_default());
     }
 
     /// Holds a finished request's context until the check is dropped.
     pub(crate) fn keep(&self, context: RequestContext) {
-        self.lock().context = Some(Box::new(context));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().context = Some(Box::new(context));
     }
 }
 

@@ -3,12 +3,13 @@
 //! Looking up instruments by six labels would cost more than serving the request, so the handles for each label set are
 //! cached. Clients choose model names, so `model_names` limits which of them become labels.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use hashbrown::{Equivalent, HashMap, HashSet};
 use metrics::{Counter, Histogram, Key, Label, Recorder};
 use metrics_exporter_prometheus::PrometheusRecorder;
+use parking_lot::Mutex;
 use tollgate_crds::Rule;
 use tollgate_identity::consumer::Consumer;
 
@@ -159,7 +160,7 @@ impl ModelMetrics {
         rule: &Rule,
         context: &RequestContext,
     ) -> Arc<Instruments> {
-        let mut guard = self.limits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guard = self.limits.lock();
         let current = self.instruments.load_full();
         let evidence = model_evidence(&labels, rule, context);
         let consumer =

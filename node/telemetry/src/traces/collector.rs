@@ -5,7 +5,7 @@
 //! reads those for compression and gRPC headers.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use opentelemetry_otlp::{
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkError;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use tokio::runtime::Runtime;
 use tollgate_crds::Egress;
@@ -191,7 +192,7 @@ impl Collector {
             .runtime
             .block_on(async { tokio::time::timeout(self.timeout, self.exporter.export(spans)).await });
         // If the last attempt got no response, its reason says more than the exporter's error.
-        let cause = self.http.last_error.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let cause = self.http.last_error.lock().take();
         let result = result.map_err(|_| ExportError::TimedOut { timeout: self.timeout })?;
         result.map_err(|error| {
             cause.map_or(ExportError::Exporter(error), |reason| ExportError::NoResponse { reason })
@@ -211,7 +212,7 @@ struct NodeClient {
 impl HttpClient for NodeClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let result = outbound::call(request, self.timeout).await;
-        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = result.as_ref().err().cloned();
+        *self.last_error.lock() = result.as_ref().err().cloned();
         Ok(result?)
     }
 }

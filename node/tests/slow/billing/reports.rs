@@ -178,12 +178,7 @@ async fn the_leader_compares_daily_and_alerts_past_the_threshold() {
         (showing.len() == 1 && showing[0].contains(sample)).then(|| showing[0].clone())
     };
     let bodies = || {
-        alerts
-            .lock()
-            .unwrap()
-            .iter()
-            .map(|alert| serde_json::from_str(&alert.body).unwrap())
-            .collect::<Vec<Value>>()
+        alerts.lock().iter().map(|alert| serde_json::from_str(&alert.body).unwrap()).collect::<Vec<Value>>()
     };
     let difference = r#"tollgate_reconciliation_difference_usd{account="default/org",cause="fees"} 9.5"#;
     until("the leader's metric", async || shows(&cluster, difference).await).await;

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _, stream};
@@ -16,6 +16,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
@@ -81,11 +82,11 @@ impl Upstream {
     /// Whether a request target, a body or a WebSocket message has contained `text`.
     pub(crate) fn has_received(&self, text: &str) -> bool {
         let finder = memchr::memmem::Finder::new(text);
-        self.state.received.lock().unwrap().iter().any(|one| finder.find(one.as_bytes()).is_some())
+        self.state.received.lock().iter().any(|one| finder.find(one.as_bytes()).is_some())
     }
 
     pub(crate) fn received_count(&self) -> usize {
-        self.state.received.lock().unwrap().len()
+        self.state.received.lock().len()
     }
 
     pub(crate) async fn wait_for(&self, text: &str) {
@@ -94,7 +95,7 @@ impl Upstream {
 
     /// Sets the content of the file `id`. An upload of the content `file-NAME` gets that as its ID.
     pub(crate) fn store(&self, id: &str, content: String) {
-        self.state.files.lock().unwrap().insert(id.to_owned(), content);
+        self.state.files.lock().insert(id.to_owned(), content);
     }
 }
 
@@ -115,14 +116,14 @@ impl State {
 }
 
 async fn serve(state: Arc<State>, request: Request<Incoming>) -> Result<Reply, hyper::Error> {
-    state.received.lock().unwrap().push(request.uri().to_string());
+    state.received.lock().push(request.uri().to_string());
     if request.headers().contains_key(header::SEC_WEBSOCKET_KEY) {
         let head = Request::get(request.uri()).body(String::new()).unwrap();
         return Ok(state.replacement(&head).unwrap_or_else(|| upgrade(state, request)));
     }
     let (head, body) = request.into_parts();
     let body = String::from_utf8_lossy(&body.collect().await?.to_bytes()).into_owned();
-    state.received.lock().unwrap().push(body.clone());
+    state.received.lock().push(body.clone());
     if body.contains(HOLD) {
         std::future::pending::<()>().await;
     }
@@ -242,10 +243,7 @@ fn object(state: &State, request: &Request<String>) -> Reply {
             return reply;
         }
         ["files", id, "content"] => {
-            return typed(
-                "application/jsonl",
-                state.files.lock().unwrap().get(id).cloned().unwrap_or_default(),
-            );
+            return typed("application/jsonl", state.files.lock().get(id).cloned().unwrap_or_default());
         }
         [_] if request.method() == Method::GET => json!({"object": "list", "data": [], "has_more": false}),
         ["files"] => {
@@ -298,7 +296,7 @@ fn upgrade(state: Arc<State>, request: Request<Incoming>) -> Reply {
             let text = message.to_text().unwrap_or_default().to_owned();
             let starts_response =
                 text.contains("response.create") || text.contains("input_audio_buffer.append");
-            state.received.lock().unwrap().push(text);
+            state.received.lock().push(text);
             let response =
                 json!({"id": format!("resp_{}", rand::random::<u64>()), "note": "text", "usage": usage()});
             replies = if starts_response {

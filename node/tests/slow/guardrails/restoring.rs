@@ -1,7 +1,8 @@
 //! A tool gets the real value, or the call is refused. No value reaches a disk.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::mock::Script;
@@ -170,7 +171,7 @@ async fn an_mcp_tool_gets_real_values_and_a_content_log_does_not() {
     let upstream = Upstream::with(move |request| {
         let message: Value = serde_json::from_str(request.body()).ok()?;
         let to = message["params"]["arguments"].get("to")?;
-        shared.lock().unwrap().push(to.clone());
+        shared.lock().push(to.clone());
         let result =
             json!({"content": [{"type": "text", "text": format!("Mailed {to} for boss@example.org")}]});
         Some((200, json!({"jsonrpc": "2.0", "id": message["id"], "result": result})))
@@ -199,7 +200,7 @@ async fn an_mcp_tool_gets_real_values_and_a_content_log_does_not() {
     call(placeholder(first.text().split_once(" for ").unwrap().1)).await;
     let unknown = call("[EMAIL_0123456789ab]").await;
     assert!(unknown.text().contains("no longer known"), "{unknown:?}");
-    assert_eq!(*received.lock().unwrap(), [EMAIL, "boss@example.org"]);
+    assert_eq!(*received.lock(), [EMAIL, "boss@example.org"]);
     assert!(!upstream.has_received("plans"));
 
     let id = first.header("x-tollgate-request-id").unwrap();

@@ -1,9 +1,10 @@
 //! Splits a value at every byte in each kind of text of each dialect's stream.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
@@ -39,11 +40,11 @@ impl Backend {
     pub(super) async fn start() -> Self {
         let script = Arc::new(Mutex::new(Script::json(500, "{}")));
         let shared = Arc::clone(&script);
-        Self { mock: Mock::start(move |_| shared.lock().unwrap().clone()).await, script }
+        Self { mock: Mock::start(move |_| shared.lock().clone()).await, script }
     }
 
     pub(super) fn play(&self, script: Script) {
-        *self.script.lock().unwrap() = script;
+        *self.script.lock() = script;
     }
 }
 

@@ -9,8 +9,9 @@ mod segments;
 mod spikes;
 pub(crate) mod warnings;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use tollgate_harness::cluster::Cluster;
@@ -31,7 +32,7 @@ impl Company {
         let parents = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&parents);
         let down = StubServer::start(move |request| {
-            seen.lock().unwrap().extend(request.header("traceparent").map(str::to_owned));
+            seen.lock().extend(request.header("traceparent").map(str::to_owned));
             (503, "{}".to_owned())
         })
         .await;
@@ -96,10 +97,10 @@ async fn receiver(refusals: usize) -> (StubServer, impl Fn() -> Vec<Value>) {
     let bodies = Arc::new(Mutex::new(Vec::<Value>::new()));
     let kept = Arc::clone(&bodies);
     let server = StubServer::start(move |request| {
-        let mut kept = kept.lock().unwrap();
+        let mut kept = kept.lock();
         kept.extend(serde_json::from_str(&request.body).ok());
         (if kept.len() > refusals { 200 } else { 503 }, "{}".to_owned())
     })
     .await;
-    (server, move || bodies.lock().unwrap().iter().skip(refusals).cloned().collect())
+    (server, move || bodies.lock().iter().skip(refusals).cloned().collect())
 }

@@ -78,13 +78,7 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     );
     let output = json!({"key": "gen_ai.usage.output_tokens", "value": {"intValue": tokens}});
     assert!(span["attributes"].as_array().unwrap().contains(&output), "{span}");
-    assert!(
-        company
-            .parents
-            .lock()
-            .unwrap()
-            .contains(&format!("00-{trace}-{}-01", span["spanId"].as_str().unwrap()))
-    );
+    assert!(company.parents.lock().contains(&format!("00-{trace}-{}-01", span["spanId"].as_str().unwrap())));
 
     company.call(0, &chat("alice", "other"), 404).await;
     company.call(0, &chat("bob", "assistant"), 200).await;

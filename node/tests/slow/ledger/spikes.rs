@@ -52,7 +52,7 @@ async fn an_alert_names_the_sessions_on_all_nodes_and_is_sent_once() {
     }
     let alerts = until("two alerts", async || {
         let bodies: Vec<Value> =
-            requests.lock().unwrap().iter().map(|one| serde_json::from_str(&one.body).unwrap()).collect();
+            requests.lock().iter().map(|one| serde_json::from_str(&one.body).unwrap()).collect();
         (bodies.len() >= 2).then_some(bodies)
     })
     .await;
@@ -68,7 +68,7 @@ async fn an_alert_names_the_sessions_on_all_nodes_and_is_sent_once() {
     for _ in 0..5 {
         cluster.running().next().unwrap().send(&request).await.expect(200);
     }
-    let count = |name: &str| requests.lock().unwrap().iter().filter(|one| one.body.contains(name)).count();
+    let count = |name: &str| requests.lock().iter().filter(|one| one.body.contains(name)).count();
     until("the next leader's alert", async || (count("user=carol") > 0).then_some(())).await;
     assert_eq!(count("team=adas"), 1);
 }

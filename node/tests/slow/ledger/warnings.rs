@@ -1,9 +1,10 @@
 //! When the 100 % warning is sent, and how warnings are signed.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use ring::hmac;
 use serde_json::{Value, json};
 
@@ -50,7 +51,7 @@ pub(crate) async fn hook() -> (StubServer, Arc<Mutex<Vec<StubRequest>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let kept = Arc::clone(&requests);
     let server = StubServer::start(move |request| {
-        kept.lock().unwrap().push(request.clone());
+        kept.lock().push(request.clone());
         (200, "{}".to_owned())
     });
     (server.await, requests)
@@ -73,7 +74,7 @@ async fn the_real_end_of_a_budget_is_reported_and_signed() {
     let (gateway, _provider) = start(&server, ("TOLLGATE_BUDGET_WEBHOOK_SECRET", &secret)).await;
     let spent_at_100 = |team: &str| -> Vec<u64> {
         let bodies: Vec<Value> =
-            requests.lock().unwrap().iter().map(|one| serde_json::from_str(&one.body).unwrap()).collect();
+            requests.lock().iter().map(|one| serde_json::from_str(&one.body).unwrap()).collect();
         let full = bodies
             .iter()
             .filter(|one| one["percent"] == 100 && one["for"] == format!("header:x-team={team}"));
@@ -96,7 +97,7 @@ async fn the_real_end_of_a_budget_is_reported_and_signed() {
         let spent = until("its warning", async || spent_at_100(team).get(early).copied()).await;
         assert!(spent > 9_500, "{team}: {spent}");
     }
-    requests.lock().unwrap().iter().for_each(assert_signed);
+    requests.lock().iter().for_each(assert_signed);
 }
 
 #[tokio::test]
@@ -107,5 +108,5 @@ async fn the_secret_can_be_in_a_file() {
     let (gateway, _provider) =
         start(&server, ("TOLLGATE_BUDGET_WEBHOOK_SECRET_FILE", file.path().to_str().unwrap())).await;
     assert_eq!(say(&gateway, "once", 6_000).await, 200);
-    assert_signed(&until("a warning", async || requests.lock().unwrap().first().cloned()).await);
+    assert_signed(&until("a warning", async || requests.lock().first().cloned()).await);
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use hyper::client::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Barrier, Notify};
@@ -115,25 +116,25 @@ impl Front {
     /// Holds POST requests until `size` of them have arrived, so that each needs an HTTP/1.1 connection of its
     /// own. `None` ends that.
     pub(super) fn hold_in_groups(&self, size: Option<usize>) {
-        *self.state.group.lock().unwrap() = size.map(|size| Arc::new(Barrier::new(size)));
+        *self.state.group.lock() = size.map(|size| Arc::new(Barrier::new(size)));
     }
 
     /// Makes the fault strike at its next opportunity. An expired certificate stays until [`Front::disarm`].
     pub(super) fn arm(&self, fault: Fault, marker: &str) {
-        marker.clone_into(&mut self.state.marker.lock().unwrap());
-        self.state.marked.lock().unwrap().clear();
-        *self.state.armed.lock().unwrap() = Some(fault);
+        marker.clone_into(&mut self.state.marker.lock());
+        self.state.marked.lock().clear();
+        *self.state.armed.lock() = Some(fault);
     }
 
     /// Returns whether the fault has struck.
     pub(super) fn disarm(&self) -> bool {
-        *self.state.armed.lock().unwrap() = None;
-        std::mem::take(&mut self.state.has_struck.lock().unwrap())
+        *self.state.armed.lock() = None;
+        std::mem::take(&mut self.state.has_struck.lock())
     }
 
     /// How often the upstream has got the first request with the marker.
     pub(super) fn copies(&self) -> usize {
-        let marked = self.state.marked.lock().unwrap();
+        let marked = self.state.marked.lock();
         marked.iter().filter(|path| Some(*path) == marked.first()).count()
     }
 }
@@ -141,14 +142,14 @@ impl Front {
 impl State {
     /// Whether `fault` strikes now.
     fn strikes(&self, fault: Fault) -> bool {
-        let mut armed = self.armed.lock().unwrap();
+        let mut armed = self.armed.lock();
         if *armed != Some(fault) {
             return false;
         }
         if fault != Fault::ExpiredCertificate {
             *armed = None;
         }
-        *self.has_struck.lock().unwrap() = true;
+        *self.has_struck.lock() = true;
         true
     }
 }
@@ -174,7 +175,7 @@ async fn serve(state: Arc<State>, mut socket: TcpStream) -> Result<(), Error> {
                 if peeked? == 0 {
                     return Ok(());
                 }
-                let is_reused = *link.has_responded.lock().unwrap();
+                let is_reused = *link.has_responded.lock();
                 if is_reused && state.strikes(Fault::ClosedIdle) {
                     // The client sees the close first. The unread request then causes a reset.
                     return Ok(socket.shutdown().await?);
@@ -226,7 +227,7 @@ impl Link {
                 return Err(h2::Error::from(h2::Reason::REFUSED_STREAM).into());
             }
         }
-        let group = state.group.lock().unwrap().clone();
+        let group = state.group.lock().clone();
         if let Some(group) = group
             && request.method() == Method::POST
         {
@@ -238,7 +239,7 @@ impl Link {
         let path = head.uri.path_and_query().unwrap().to_string();
         head.uri = path.parse()?;
         head.version = Version::HTTP_11;
-        let marker = state.marker.lock().unwrap().clone();
+        let marker = state.marker.lock().clone();
         let is_marked = !marker.is_empty() && memchr::memmem::find(&body, marker.as_bytes()).is_some();
 
         let stream = TokioIo::new(TcpStream::connect(state.upstream).await?);
@@ -246,7 +247,7 @@ impl Link {
         tokio::spawn(connection.with_upgrades());
         let mut response = sender.send_request(Request::from_parts(head, Full::new(body))).await?;
         if is_marked {
-            state.marked.lock().unwrap().push(path);
+            state.marked.lock().push(path);
             if state.strikes(Fault::ResetAfter) {
                 self.must_reset.notify_one();
                 std::future::pending::<()>().await;
@@ -260,7 +261,7 @@ impl Link {
                 Ok::<_, Error>(tokio::io::copy_bidirectional(&mut client, &mut upstream).await?)
             });
         }
-        *self.has_responded.lock().unwrap() = response.status() != StatusCode::SWITCHING_PROTOCOLS;
+        *self.has_responded.lock() = response.status() != StatusCode::SWITCHING_PROTOCOLS;
         Ok(response)
     }
 }

@@ -1,9 +1,8 @@
 //! Files and batches at a backend with the rules of Azure's batch guide.
 
-use std::sync::Mutex;
-
 use bytes::Bytes;
 use http::Request;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
 use tollgate_harness::mock::{Mock, Script};
@@ -63,7 +62,7 @@ impl Resource {
 
 async fn start(resource: Resource, more: &str) -> (Mock, Gateway) {
     let resource = Mutex::new(resource);
-    let azure = Mock::start(move |request| resource.lock().unwrap().respond(request)).await;
+    let azure = Mock::start(move |request| resource.lock().respond(request)).await;
     let backend =
         backend("azure", "{name: AzureOpenAI, version: 2025-04-01-preview}", &azure.address.to_string());
     let rules =

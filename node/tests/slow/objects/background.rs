@@ -1,8 +1,8 @@
 //! What background responses cost.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
 use tollgate_harness::mock::{Mock, Script};
@@ -21,7 +21,7 @@ const RATE_LIMIT: &str = "window: {rolling: 1m}";
 async fn start(status: &'static str, budget: &str) -> (Mock, Gateway) {
     let status = Mutex::new(status);
     let provider = Mock::start(move |request| {
-        let mut status = status.lock().unwrap();
+        let mut status = status.lock();
         if request.uri().path().ends_with("/cancel") {
             *status = "cancelled";
         }

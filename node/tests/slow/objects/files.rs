@@ -1,7 +1,6 @@
 //! Files and vector stores.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::mock::{Mock, Script};
@@ -101,7 +100,7 @@ async fn anthropics_files_go_to_anthropic() {
 async fn anthropics_list_is_followed_by_page_and_filtered_by_ids() {
     let files = Mutex::new(Vec::<Value>::new());
     let provider = Mock::start(move |request| {
-        let mut files = files.lock().unwrap();
+        let mut files = files.lock();
 let query = request.uri().query().unwrap_or_default();
         let response = if let Some(name) = std::str::from_utf8(request.body()).unwrap().split("filename=\"").nth(1) {
             let file = json!({"id": format!("file_{}", files.len()), "filename": name.split('"').next()});

@@ -2,9 +2,10 @@
 //! meet the same faults in whatever order their calls arrive.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_harness::mock::{Mock, Script, Step};
 
@@ -44,7 +45,7 @@ impl Provider {
         let changes = changes.to_vec();
         let chat = Mock::start(move |request| {
             let body = serde_json::from_slice(request.body()).unwrap();
-            respond(&body, &changes, &mut shared_bill.lock().unwrap())
+            respond(&body, &changes, &mut shared_bill.lock())
         });
         let authorization = Mock::start(|request| {
             Script::json(if request.uri().path() == "/tools" { 403 } else { 200 }, "{}")
@@ -58,7 +59,7 @@ impl Provider {
     }
 
     pub(super) fn work(&self, team: Team, number: usize) -> Work {
-        self.bill.lock().unwrap().get(&(team, number)).copied().unwrap_or_default()
+        self.bill.lock().get(&(team, number)).copied().unwrap_or_default()
     }
 }
 

@@ -1,7 +1,7 @@
 //! A mock endpoint picker for the inference extension: Envoy external processing over full-duplex gRPC.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::stream;
@@ -10,6 +10,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -59,17 +60,17 @@ impl Picker {
     }
 
     pub(crate) fn set_decision(&self, what: Decision) {
-        *self.decision.lock().unwrap() = what;
+        *self.decision.lock() = what;
     }
 
     /// Takes the messages received since the last call.
     pub(crate) fn take_received(&self) -> Vec<ProcessingRequest> {
-        std::mem::take(&mut *self.received.lock().unwrap())
+        std::mem::take(&mut *self.received.lock())
     }
 
     /// Checks for a matching message without removing it.
     pub(crate) fn has_received(&self, what: impl Fn(&ProcessingRequest) -> bool) -> bool {
-        self.received.lock().unwrap().iter().any(what)
+        self.received.lock().iter().any(what)
     }
 }
 
@@ -96,11 +97,11 @@ async fn process(
         while let Some(Ok(frame)) = body.frame().await {
             read.extend_from_slice(&frame.into_data().unwrap_or_default());
             while let Some(message) = message(&mut read) {
-                received.lock().unwrap().push(message.clone());
+                received.lock().push(message.clone());
                 let Some(Told::RequestBody(chunk)) = message.request else { continue };
                 full_body.extend_from_slice(&chunk.body);
                 if chunk.end_of_stream {
-                    let decision = decision.lock().unwrap().clone();
+                    let decision = decision.lock().clone();
                     for reply in responses(&decision, full_body.split().freeze()) {
                         let _the_gateway_may_leave = sender.send(reply);
                     }

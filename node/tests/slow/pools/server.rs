@@ -1,7 +1,7 @@
 //! A mock model server in a pool. It serves chat requests, records them and reports its queue length.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response};
@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
@@ -51,12 +52,12 @@ impl Server {
 
     /// Sets the queue length that the server reports.
     pub(crate) fn set_queue_length(&self, waiting: u32) {
-        *self.state.waiting.lock().unwrap() = waiting;
+        *self.state.waiting.lock() = waiting;
     }
 
     /// How often its metrics were read.
     pub(crate) fn scrapes(&self) -> u32 {
-        *self.state.scrapes.lock().unwrap()
+        *self.state.scrapes.lock()
     }
 
     /// Returns when the listener and all connections are closed.
@@ -68,7 +69,7 @@ impl Server {
 
     /// Takes the chat requests received since the last call.
     pub(crate) fn chats(&self) -> Vec<(HeaderMap, Value)> {
-        std::mem::take(&mut *self.state.chats.lock().unwrap())
+        std::mem::take(&mut *self.state.chats.lock())
     }
 }
 
@@ -83,15 +84,15 @@ async fn respond(
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() == Method::GET {
-        *state.scrapes.lock().unwrap() += 1;
-        let waiting = *state.waiting.lock().unwrap();
+        *state.scrapes.lock() += 1;
+        let waiting = *state.waiting.lock();
         let text = format!("vllm:num_requests_waiting{{model_name=\"m\"}} {waiting}\n");
         return Ok(Response::new(Full::from(text)));
     }
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     let parsed = serde_json::from_slice(&body).unwrap();
-    state.chats.lock().unwrap().push((head.headers, parsed));
+    state.chats.lock().push((head.headers, parsed));
     let message = json!({"role": "assistant", "content": "It is a cod."});
     let usage = json!({"prompt_tokens": 7, "completion_tokens": 5, "total_tokens": 12});
     let chat = json!({

@@ -1,8 +1,9 @@
 //! The node's own identity at Azure and AWS, and roles in other accounts. The mocks follow `azure-identity` and the API
 //! reference of AWS STS.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tollgate_harness::gateway::Settings;
@@ -96,7 +97,7 @@ async fn aws(reader: &'static str) -> (StubServer, Arc<Mutex<Vec<String>>>) {
             let keys = "<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>ASIAROLE</AccessKeyId><SecretAccessKey>r</SecretAccessKey><SessionToken>u</SessionToken><Expiration>2099-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>";
             return if is_trusted { (200, keys.to_owned()) } else { denied.clone() };
         }
-        seen.lock().unwrap().push(signer(authorization).to_owned());
+        seen.lock().push(signer(authorization).to_owned());
         if signer(authorization) != reader {
             return denied.clone();
         }
@@ -172,7 +173,7 @@ async fn s3_uses_the_profile_or_else_the_identity_that_it_used_before() {
 
         assert!(!output.contains("AccessDenied") || reader == "ASIACONTAINER", "{output}");
         assert_eq!(output.contains("signed without the AWS profile"), reader == "ASIACONTAINER", "{output}");
-        signers.lock().unwrap().dedup();
-        assert_eq!(*signers.lock().unwrap(), expected, "{output}");
+        signers.lock().dedup();
+        assert_eq!(*signers.lock(), expected, "{output}");
     }
 }

@@ -18,7 +18,7 @@ async fn offboarding_ends_every_credential_and_lists_service_keys() {
     let claims = person("lena", &["lead-search"]);
     let tokens = world.try_sign_in(&claims, None).await.expect(200).json();
     let [session, model] = ["session_token", "model_token"].map(|name| tokens[name].as_str().unwrap());
-    *world.openid.refreshed.lock().unwrap() = claims.clone();
+    *world.openid.refreshed.lock() = claims.clone();
     let key = world.create_key(session, &json!({"add": {}})).await;
     let service = world.create_key(session, &json!({"consumer": "indexer", "add": {}})).await;
     let token = secret(&world.run(session, "token create ci --role member", 0).await);

@@ -15,10 +15,11 @@ mod roles;
 mod sessions;
 mod team_forms;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
@@ -91,7 +92,7 @@ impl OpenId {
             let claims = match (request.method_and_path.as_str(), request.field("code")) {
                 ("GET /keys", _) => return (200, tokens::keys(&signing).to_string()),
                 ("POST /token", Some(code)) => serde_json::from_slice(&BASE64.decode(code).unwrap()).unwrap(),
-                ("POST /token", None) => current.lock().unwrap().clone(),
+                ("POST /token", None) => current.lock().clone(),
                 _ => {
                     let mut metadata = json!({
                         "issuer": url, "authorization_endpoint": format!("{url}/authorize"),
@@ -99,7 +100,7 @@ impl OpenId {
                         "response_types_supported": ["code"], "subject_types_supported": ["public"],
                         "id_token_signing_alg_values_supported": ["EdDSA"],
                     });
-                    metadata.as_object_mut().unwrap().extend(vendor.lock().unwrap().as_object().unwrap().clone());
+                    metadata.as_object_mut().unwrap().extend(vendor.lock().as_object().unwrap().clone());
 return (200, metadata.to_string());
                 }
             };
@@ -149,7 +150,7 @@ impl World {
         let forwarded = Arc::new(Mutex::new(String::new()));
         let heads = Arc::clone(&forwarded);
         let upstream = StubServer::start(move |request| {
-            heads.lock().unwrap().push_str(&request.head);
+            heads.lock().push_str(&request.head);
             (200, chat())
         })
         .await;

@@ -17,7 +17,7 @@ async fn consent_is_forced_except_at_entra_id() {
     let entra = json!({"cloud_instance_name": "microsoftonline.us", "scopes_supported": ["offline_access"]});
     for (fields, is_forced) in [(json!({"scopes_supported": ["offline_access"]}), true), (entra, false)] {
         let world = World::start().await;
-        *world.openid.vendor_fields.lock().unwrap() = fields;
+        *world.openid.vendor_fields.lock() = fields;
         let started = world.send("", "POST /auth/start", &json!({"challenge": "c".repeat(43)})).await;
         let url = started.expect(200).json()["url"].to_string();
         assert!(url.contains("offline_access") && url.contains("prompt=consent") == is_forced, "{url}");
@@ -32,7 +32,7 @@ async fn an_expired_session_at_dex_asks_for_a_new_sign_in() {
     for (error, status, hint) in
         [("invalid_request", 401, "sign in again"), ("invalid_client", 502, "client ID")]
     {
-        *world.openid.refreshed.lock().unwrap() = json!({"error": error});
+        *world.openid.refreshed.lock() = json!({"error": error});
         let response = world.send("", "POST /auth/token", &refresh).await.expect(status);
         assert!(response.text().contains(hint), "{}", response.text());
     }
@@ -55,8 +55,7 @@ async fn a_refused_sign_in_names_the_claims_that_arrived() {
 async fn offline_access_can_be_turned_off() {
     for (setting, is_requested) in [("", true), ("  offlineAccess: false\n", false)] {
         let world = World::with(|manifest| manifest.replace("  roles:", &format!("{setting}  roles:"))).await;
-        *world.openid.vendor_fields.lock().unwrap() =
-            json!({"scopes_supported": ["openid", "offline_access"]});
+        *world.openid.vendor_fields.lock() = json!({"scopes_supported": ["openid", "offline_access"]});
         let started =
             world.send("", "POST /auth/start", &json!({"challenge": "a".repeat(43)})).await.expect(200);
         assert_eq!(started.text().contains("offline"), is_requested, "{}", started.text());

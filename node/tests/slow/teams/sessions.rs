@@ -74,7 +74,7 @@ async fn claims_select_budgets_and_tokens_stay_in_their_place() {
         .header("authorization", &format!("Bearer {token}"))
         .header("x-api-key", &token);
     world.gateway.send(&both).await.expect(200);
-    assert!(!world.forwarded.lock().unwrap().contains(&token));
+    assert!(!world.forwarded.lock().contains(&token));
     let statuses =
         [world.chat(&jwt, "small").await, world.chat(&token, "small").await, world.chat(&jwt, "small").await];
     assert_eq!(statuses, [200, 200, 429], "both people spend from their team's bucket");
@@ -167,10 +167,10 @@ async fn the_cli_refreshes_its_session_until_the_provider_refuses() {
     assert_eq!(world.chat(run(&["token"]).await.1.trim(), "small").await, 200);
     assert_eq!(run(&["key", "create", "ci", "--admin", &admin]).await.0, 1);
 
-    *world.openid.refreshed.lock().unwrap() = person("mia", &["lead-search"]);
+    *world.openid.refreshed.lock() = person("mia", &["lead-search"]);
     age();
     assert_eq!(run(&["key", "create", "ci", "--admin", &admin]).await.0, 0, "a refresh brings the new role");
-    *world.openid.refreshed.lock().unwrap() = Value::Null;
+    *world.openid.refreshed.lock() = Value::Null;
     age();
     let (status, output) = run(&["token"]).await;
     assert!(status == 1 && output.contains("invalid_grant") && output.contains("tollgate login"), "{output}");

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -207,7 +208,7 @@ impl User {
     }
 
     pub(super) fn heard(&self, method: &str) -> Vec<Value> {
-        self.heard.lock().unwrap().iter().filter(|message| message["method"] == method).cloned().collect()
+        self.heard.lock().iter().filter(|message| message["method"] == method).cloned().collect()
     }
 
     async fn receive(&self, mut response: StreamingResponse) -> Value {
@@ -219,7 +220,7 @@ impl User {
                 let Some(Ok(message)) = line.strip_prefix("data: ").map(serde_json::from_str::<Value>) else {
                     continue;
                 };
-                self.heard.lock().unwrap().push(message.clone());
+                self.heard.lock().push(message.clone());
                 if message["method"].is_null() {
                     return message;
                 } else if !message["id"].is_null() {
@@ -230,7 +231,7 @@ impl User {
             }
         }
         let message: Value = serde_json::from_str(&buffer).unwrap_or_default();
-        self.heard.lock().unwrap().push(message.clone());
+        self.heard.lock().push(message.clone());
         message
     }
 

@@ -75,7 +75,7 @@ async fn no_marker_reaches_another_user() {
         }
     }
     for user in &users {
-        let heard = json!(*user.heard.lock().unwrap()).to_string();
+        let heard = json!(*user.heard.lock()).to_string();
         for name in NAMES {
             let has_marker = heard.contains(&format!("marker-of-{name}"))
                 || heard.contains(&format!("by\\\": \\\"{name}"));

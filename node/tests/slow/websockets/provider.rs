@@ -2,9 +2,10 @@
 //!
 //! A response with the instructions `hold` runs until it is cancelled, and one with `mute` never reports its usage.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::{SinkExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -51,7 +52,7 @@ impl Provider {
 
     /// The events of one type. A handshake has the type `handshake`.
     pub(super) fn received(&self, kind: &str) -> Vec<Value> {
-        self.received.lock().unwrap().iter().filter(|event| event["type"] == kind).cloned().collect()
+        self.received.lock().iter().filter(|event| event["type"] == kind).cloned().collect()
     }
 }
 
@@ -70,7 +71,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, received: Arc<Mutex<
     let record = |request: &Request, response: Response| {
         let uri = request.uri().to_string();
         let headers = format!("{:?}", request.headers());
-        received.lock().unwrap().push(json!({"type": "handshake", "uri": uri, "headers": headers}));
+        received.lock().push(json!({"type": "handshake", "uri": uri, "headers": headers}));
         Ok(response)
     };
     let mut socket = accept_hdr_async(stream, record).await.unwrap();
@@ -82,7 +83,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, received: Arc<Mutex<
         }
         let Some(Ok(Message::Text(text))) = socket.next().await else { return };
         let event: Value = serde_json::from_str(&text).unwrap();
-        received.lock().unwrap().push(event.clone());
+        received.lock().push(event.clone());
         match event["type"].as_str() {
             Some("test.close") => {
                 _ = socket.close(Some(CloseFrame { code: 4321.into(), reason: "".into() })).await;

@@ -6,8 +6,9 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tollgate_crds::{AwsCaller, AwsKeys, AwsRole, Egress, Sensitive, aws_keys, aws_role};
 
 use super::{metadata, sts};
@@ -175,7 +176,7 @@ impl CredentialChain {
     }
 
     fn warn(&self, warning: String) {
-        let mut last = self.warning.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.warning.lock();
         if *last != warning {
             tracing::warn!("{warning}");
             *last = warning;

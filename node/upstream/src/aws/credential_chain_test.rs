@@ -225,7 +225,7 @@ async fn keys_in_the_environment_never_hide_a_profile_silently() {
             ("AWS_ENDPOINT_URL_STS", &url),
         ]);
         assert_eq!(chain.resolve().await.unwrap().keys.access_key_id, signer);
-        let warned = chain.warning.lock().unwrap().clone();
+        let warned = chain.warning.lock().clone();
         assert!(warned.starts_with(warning), "{warned}");
         assert_eq!(warned.contains("signed by the access key A0"), signer == "A0", "{warned}");
     }

@@ -20,11 +20,12 @@ mod score;
 mod scrape;
 mod server_metrics;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tollgate_api::edit::Segments;
 use tollgate_crds::{self as crds, Backend, LoadBalancing, PickerFailureMode, ResourceName};
@@ -105,7 +106,7 @@ impl Pools {
             LoadBalancing::ByLoad => None,
             LoadBalancing::External(picker) => Some((self.picker(picker)?, picker.failure_mode)),
         };
-        let mut known = self.by_backend.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.by_backend.lock();
         let pool = Arc::clone(known.entry(backend.name.clone()).or_default());
         let loads = pool.sync_endpoints(addresses);
 
@@ -123,18 +124,18 @@ impl Pools {
     /// Drops the pools and pickers that no backend uses.
     pub(super) fn retain(&self, backends: &[Arc<Backend>]) {
         let is_configured = |name: &ResourceName| backends.iter().any(|backend| backend.name == *name);
-        self.by_backend.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_configured(name));
+        self.by_backend.lock().retain(|name, _| is_configured(name));
         let is_used = |picker: &crds::Picker| {
             backends.iter().any(|backend| match &backend.load_balancing {
                 LoadBalancing::External(other) => other == picker,
                 LoadBalancing::RoundRobin | LoadBalancing::ByLoad => false,
             })
         };
-        self.pickers.lock().unwrap_or_else(PoisonError::into_inner).retain(|picker, _| is_used(picker));
+        self.pickers.lock().retain(|picker, _| is_used(picker));
     }
 
     fn picker(&self, wanted: &crds::Picker) -> Result<Arc<Picker>, String> {
-        let mut pickers = self.pickers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pickers = self.pickers.lock();
         if let Some(known) = pickers.get(wanted) {
             return Ok(Arc::clone(known));
         }
@@ -147,7 +148,7 @@ impl Pools {
 impl Pool {
     /// Returns the load of each address, and drops the state of all other addresses.
     fn sync_endpoints(&self, addresses: &[String]) -> Vec<Arc<EndpointLoad>> {
-        let mut known = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.loads.lock();
         known.retain(|address, _| addresses.contains(address));
         let load =
             |address: &String| Arc::clone(known.entry(address.clone()).or_insert_with(EndpointLoad::new));
@@ -164,14 +165,12 @@ impl EndpointLoad {
 
     fn record_scrape(&self, metrics: ServerMetrics) {
         let in_flight = self.in_flight.load(Ordering::Relaxed);
-        *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner) =
-            Scrape { metrics, in_flight, at: Some(Instant::now()) };
+        *self.last_scrape.lock() = Scrape { metrics, in_flight, at: Some(Instant::now()) };
     }
 
     /// The inputs to the endpoint's cost. `cached_share` is the fraction of the prompt that it has probably cached.
     fn score_inputs(&self, cached_share: f64) -> ScoreInputs {
-        let Scrape { metrics, in_flight, .. } =
-            *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        let Scrape { metrics, in_flight, .. } = *self.last_scrape.lock();
         // The metrics are slightly old. This node's requests that have started or ended since then correct them.
         let in_flight_delta = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
         ScoreInputs { metrics, in_flight_delta, cached_share }
@@ -187,7 +186,7 @@ impl PoolHandle {
     /// load here.
     pub(crate) fn rank(&self, prompt: &Segments, targets: &mut [Target]) -> Order {
         self.pool.requests.fetch_add(1, Ordering::Relaxed);
-        let mut prefixes = self.pool.prefixes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut prefixes = self.pool.prefixes.lock();
         let hashes = prefixes.hashes(prompt);
         // For each endpoint's ID, how many blocks at the start of the prompt it has probably cached.
         let mut cached_blocks: HashMap<u32, usize> = HashMap::new();
@@ -289,6 +288,6 @@ mod tests {
         let second = pooled(&["c", "b"], &pool);
         assert!(Arc::ptr_eq(&first.loads[1], &second.loads[1]));
         assert_eq!(second.loads[1].in_flight.load(Ordering::Relaxed), 1);
-        assert_eq!(pool.loads.lock().unwrap().len(), 2, "a is forgotten");
+        assert_eq!(pool.loads.lock().len(), 2, "a is forgotten");
     }
 }

@@ -1,8 +1,8 @@
 //! Estimates a pool's *headroom*: how many more requests its model servers can take before they are saturated. The
 //! thresholds are the defaults of llm-d, an inference scheduler for Kubernetes.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use super::server_metrics::ServerMetrics;
@@ -24,15 +24,14 @@ impl PoolGauge {
     pub fn headroom(&self) -> Option<u64> {
         let Self(pool) = self;
         pool.requests.fetch_add(1, Ordering::Relaxed);
-        let loads = pool.loads.lock().unwrap_or_else(PoisonError::into_inner);
+        let loads = pool.loads.lock();
         loads.values().filter_map(|load| load.headroom()).reduce(u64::saturating_add)
     }
 }
 
 impl EndpointLoad {
     fn headroom(&self) -> Option<u64> {
-        let Scrape { metrics, in_flight, at } =
-            *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        let Scrape { metrics, in_flight, at } = *self.last_scrape.lock();
         let sent_since = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
         (at?.elapsed() < MAX_AGE).then(|| headroom(metrics, sent_since))
     }

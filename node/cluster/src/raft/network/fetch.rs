@@ -167,8 +167,9 @@ fn remaining_chunks(
 
 #[cfg(test)]
 mod tests {
+    use parking_lot::Mutex;
     use std::io::{Read as _, Write as _};
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
     use super::*;
     use crate::snapshots::directory::Disk;
@@ -195,7 +196,7 @@ mod tests {
             let recorded = Arc::clone(&recorded);
             async move {
                 let request: FetchRequest = unpack(&messages.next().await.unwrap()?)?;
-                recorded.lock().unwrap().push(request.parts);
+                recorded.lock().push(request.parts);
                 Ok(remaining_chunks(&theirs, request)?.take(3).boxed()) // The header and two chunks.
             }
         });
@@ -206,6 +207,6 @@ mod tests {
         let mut received = Vec::new();
         file.read_to_end(&mut received).unwrap();
         assert!(received == content);
-        assert_eq!(*requested.lock().unwrap(), [0, 2, 4]);
+        assert_eq!(*requested.lock(), [0, 2, 4]);
     }
 }

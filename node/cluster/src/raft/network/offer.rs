@@ -11,13 +11,14 @@
 //! In openraft, a *vote* is a term and the node that leads or campaigns in it, so it also identifies a leader.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Raft;
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::SnapshotResponse;
+use parking_lot::Mutex;
 use rand::seq::IteratorRandom;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinHandle;
@@ -27,7 +28,6 @@ use super::{RaftClient, fetch};
 use crate::raft::snapshot::position_of;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{SnapshotMetadata, Types};
-use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Handlers, Lane, Method, Refusal, Target};
 
@@ -100,7 +100,7 @@ struct Transfer {
 impl OfferReceiver {
     /// Starts a transfer unless one is running, and records the leader's vote.
     fn ensure_transfer(self: &Arc<Self>, offer: &Offer) {
-        let mut transfer = lock(&self.transfer);
+        let mut transfer = self.transfer.lock();
         let task = match transfer.take() {
             Some(previous) if !previous.task.is_finished() => previous.task,
             Some(_) | None => tokio::spawn(Arc::clone(self).download_and_install(offer.clone())),
@@ -126,7 +126,7 @@ impl OfferReceiver {
             };
             tracing::info!(node = source.node, bytes = snapshot.length(), "downloaded a snapshot");
             // The leader may have changed during the download, so use the vote of the latest offer.
-            let vote = lock(&self.transfer).as_ref().map_or(offer.vote, |transfer| transfer.vote);
+            let vote = self.transfer.lock().as_ref().map_or(offer.vote, |transfer| transfer.vote);
             // Skip a snapshot from a later term than the vote. It implies a newer leader, which will send its own
             // offer.
             if position_of(&meta).term <= vote.leader_id().term {

@@ -2,7 +2,7 @@
 //!
 //! In openraft, a *vote* is a term and the node that leads or campaigns in it. Every Raft request carries one.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
@@ -10,6 +10,7 @@ use openraft::Raft;
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest};
+use parking_lot::Mutex;
 use tollgate_ratelimit::time::NodeTime;
 
 use super::wire::{WireAppendResponse, WireVoteRequest};
@@ -19,7 +20,6 @@ use crate::raft::abstention::Abstention;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::snapshots::SnapshotStore;
-use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
 use crate::transport::{Caller, Handlers, Method, Peers, Refusal};
@@ -64,7 +64,7 @@ pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
 fn serve_entries(handlers: &mut Handlers, context: &HandlerContext) {
     handlers.unary_with(Method::AppendOnce, context.clone(), |context, caller, message| async move {
         let request = decode_append(caller, &message)?;
-        *lock(&context.heartbeat_at) = clock::now();
+        *context.heartbeat_at.lock() = clock::now();
         let result = context.raft.append_entries(request).await.map_err(Refusal::failed)?;
         Ok(pack(&WireAppendResponse::from(result)))
     });

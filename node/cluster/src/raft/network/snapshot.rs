@@ -1,7 +1,7 @@
 //! Non-resumable snapshot transfer in a single stream, for nodes of older versions that do not support `Fetch`.
 
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
@@ -10,13 +10,13 @@ use openraft::error::{NetworkError, RPCError, StreamingError};
 use openraft::network::RPCOption;
 use openraft::raft::SnapshotResponse;
 use openraft::{ErrorSubject, ErrorVerb, RPCTypes, StorageError};
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::RaftClient;
 use super::chunks::{self, CHUNK_BYTES, ChunkVerifier, Message, TransferHeader};
 use crate::raft::types::Types;
 use crate::snapshots::{SnapshotFile, SnapshotStore, SnapshotWriter};
-use crate::sync::lock;
 use crate::transport::envelope::unpack;
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Method, Refusal, progress};
@@ -45,7 +45,7 @@ pub(super) async fn send(
     // The timeout restarts whenever a part of a large message arrives over the connection.
     let response = progress::timeout(&[&client.peers.progress(&client.target)], within, response).await;
     let response = response.unwrap_or(Err(CallError::TimedOut { within }));
-    if let Some(error) = lock(&read_error).take() {
+    if let Some(error) = read_error.lock().take() {
         let subject = ErrorSubject::Snapshot(Some(signature));
         return Err(StorageError::from_io_error(subject, ErrorVerb::Read, error).into());
     }
@@ -81,7 +81,7 @@ pub(super) fn chunk_stream(
                 Some((chunks::encode_chunk(&chunk), Some(reader)))
             }
             Err(error) => {
-                *lock(&read_error) = Some(error);
+                *read_error.lock() = Some(error);
                 None
             }
         }

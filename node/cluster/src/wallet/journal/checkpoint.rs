@@ -6,14 +6,12 @@
 //! invalidates the checkpoint. A *broken* journal has had an error, and writes nothing until a checkpoint succeeds.
 
 use std::io;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use tollgate_ratelimit::journal::{JournalState, LastBatch, Opened, Writer};
 
 use super::file::{self, Draft};
 use super::{Flush, Journal, Log, page_cache};
-use crate::sync::lock;
 
 /// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
 /// Larger: recovery takes longer. Smaller: checkpoints compete with requests for the disk.
@@ -22,7 +20,9 @@ const THRESHOLD_BYTES: u64 = 16 << 20;
 impl Journal {
     /// Replaces the file if it is too large or had a disk error. Blocks.
     pub(in crate::wallet) fn checkpoint_if_needed(&self) {
-        let is_long = lock(&self.file)
+        let is_long = self
+            .file
+            .lock()
             .as_ref()
             .is_some_and(|file| file.bytes > THRESHOLD_BYTES.max(2 * file.initial_bytes));
         if is_long || self.is_broken() {
@@ -36,7 +36,7 @@ impl Journal {
     pub(in crate::wallet) fn resume(&self, opened: Opened, last: LastBatch) {
         let opened = Opened { boot: page_cache::id(opened.boot, &self.directory), ..opened };
         self.checkpoint(|| {
-            let mut file = lock(&self.file);
+            let mut file = self.file.lock();
             let mut log = self.current_log();
             // The old session's file is never replayed for settlement, so no further record may go there. The binding
             // delays closing the file until the log is unlocked.
@@ -51,12 +51,12 @@ impl Journal {
     /// Writes a new file from the state that `start` returns. `start` is called once flushes are locked out, and must
     /// call `Log::start_checkpoint`.
     pub(super) fn checkpoint(&self, start: impl FnOnce() -> JournalState) {
-        let _alone = self.flushing.write().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.flushing.write();
         // A checkpoint counts as a running flush, so that the readiness probe sees it stall.
         let replaced = self.while_flushing(Flush::Periodic, || self.replace_file(&start()));
         if let Err(error) = replaced {
             self.set_failure(&error);
-            let mut log = lock(&self.log);
+            let mut log = self.log.lock();
             // Drop the pending frames. Their records are in the log's state, which the next checkpoint stores.
             log.since_checkpoint = None;
             log.unwritten.clear();
@@ -75,8 +75,8 @@ impl Journal {
         let draft = Draft::create(&self.directory, new_number, &frames)?;
 
         // Add the records that arrived meanwhile, and switch to the new file.
-        let mut file = lock(&self.file);
-        let appended = lock(&self.log).switch_writer(writer, &mut frames)?;
+        let mut file = self.file.lock();
+        let appended = self.log.lock().switch_writer(writer, &mut frames)?;
         // The log's checksums now continue those of the new file, so the old one is unusable even if publishing fails.
         let _old_file = file.take();
         let record_loss = |_: &io::Error| self.may_have_lost_records.store(true, Ordering::Relaxed);
@@ -86,14 +86,14 @@ impl Journal {
 
         // The new file repairs a broken journal, unless an invalid record since the switch has reset
         // `since_checkpoint`.
-        let log = lock(&self.log);
+        let log = self.log.lock();
         if log.since_checkpoint.is_some() {
             self.clear_failure();
         }
         drop(log);
         drop(file);
 
-        lock(&self.log).since_checkpoint = None;
+        self.log.lock().since_checkpoint = None;
         // Write the records that were appended since the switch.
         self.write();
 

@@ -83,7 +83,7 @@ async fn the_records_of_all_workers_are_written_in_order() {
 async fn only_a_wait_with_a_max_stall_ends_while_the_disk_stalls() {
     let (_directory, journal) = journal();
     let patient = {
-        let _blocked = lock(&journal.file);
+        let _blocked = journal.file.lock();
         let patient = reserve(&journal, 1);
         let impatient = reserve(&journal, 2).with_max_stall(Duration::from_millis(1));
         journal.check_for_stall();
@@ -148,7 +148,7 @@ async fn records_from_before_a_failed_write_are_lost_only_if_they_cannot_be_flus
         reserve(&journal, 1).await.unwrap();
         journal.set_failure(&io::ErrorKind::StorageFull.into());
         if does_flush_fail {
-            lock(&journal.file).as_mut().unwrap().fail_flushes();
+            journal.file.lock().as_mut().unwrap().fail_flushes();
         }
         assert_eq!(journal.flush(Flush::Periodic), Err(JournalFailed));
         assert_eq!(journal.may_have_lost_records.load(Ordering::Relaxed), does_flush_fail);

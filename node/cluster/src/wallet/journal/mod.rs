@@ -30,10 +30,10 @@ use std::io;
 use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use metrics::histogram;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::runtime::Handle;
 use tollgate_ratelimit::journal::{JournalState, Opened, Record, Writer};
 
@@ -43,7 +43,6 @@ pub(super) use self::previous::PreviousJournals;
 use self::queues::{Numbered, Queues};
 use self::write::Backlog;
 use super::metric_names;
-use crate::sync::lock;
 
 /// A disk on which a flush takes longer than this is slow.
 /// Larger: a disk that delays leases is not treated as slow. Smaller: a healthy one is.
@@ -163,7 +162,7 @@ impl Journal {
 
     /// Locks the log, and moves the queued records into it.
     fn current_log(&self) -> MutexGuard<'_, Log> {
-        let mut log = lock(&self.log);
+        let mut log = self.log.lock();
         let mut taken = mem::take(&mut log.taken);
         log.appended = self.queues.take_records(&mut taken);
         for Numbered { record, .. } in taken.drain(..) {
@@ -185,11 +184,11 @@ impl Journal {
 
     /// Makes all appended records durable. Blocks.
     pub(super) fn flush(&self, kind: Flush) -> Result<(), JournalFailed> {
-        let _shared = self.flushing.read().unwrap_or_else(PoisonError::into_inner);
+        let _shared = self.flushing.read();
         self.write();
 
         let (records, was_broken, descriptor) = {
-            let file = lock(&self.file);
+            let file = self.file.lock();
             let file = file.as_ref().ok_or(JournalFailed)?;
             (self.written.load(Ordering::Acquire), self.is_broken(), file.descriptor(kind))
         };
@@ -219,16 +218,16 @@ impl Journal {
     /// Runs `work`, which flushes, and records when it started and whether it was slow.
     fn while_flushing<T>(&self, kind: Flush, work: impl FnOnce() -> T) -> T {
         let started = Instant::now();
-        lock(&self.flush_started)[kind as usize] = Some(started);
+        self.flush_started.lock()[kind as usize] = Some(started);
         let result = work();
-        lock(&self.flush_started)[kind as usize] = None;
+        self.flush_started.lock()[kind as usize] = None;
         self.was_slow.store(started.elapsed() > SLOW_FLUSH, Ordering::Relaxed);
         result
     }
 
     /// How long the oldest running flush or a stalled write has taken so far.
     pub(super) fn flushing_for(&self) -> Duration {
-        let oldest = lock(&self.flush_started).iter().flatten().min().map(Instant::elapsed);
+        let oldest = self.flush_started.lock().iter().flatten().min().map(Instant::elapsed);
         oldest.unwrap_or_default().max(self.stalled_for())
     }
 
@@ -254,7 +253,7 @@ impl Journal {
 
     /// Returns the disk error, if the journal is broken.
     pub(super) fn failure(&self) -> Option<String> {
-        lock(&self.failure).clone()
+        self.failure.lock().clone()
     }
 
     /// Marks the journal as broken.
@@ -262,7 +261,7 @@ impl Journal {
         if !self.is_broken.swap(true, Ordering::AcqRel) {
             tracing::error!("the journal in {} failed: {error}; refusing requests", self.directory.display());
         }
-        *lock(&self.failure) = Some(error.to_string());
+        *self.failure.lock() = Some(error.to_string());
     }
 
     /// Marks the journal as usable again. The `checkpoint` module calls this after it has replaced the file.
@@ -270,7 +269,7 @@ impl Journal {
         if self.is_broken.swap(false, Ordering::AcqRel) {
             tracing::info!("the journal in {} is writable again", self.directory.display());
         }
-        *lock(&self.failure) = None;
+        *self.failure.lock() = None;
     }
 }
 

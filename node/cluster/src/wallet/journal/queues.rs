@@ -4,13 +4,11 @@
 //! queue before it is unlocked. So whoever reads the counter and then locks each queue finds every earlier record.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 
+use parking_lot::{Mutex, MutexGuard};
 use tollgate_ratelimit::journal::Record;
 use tollgate_runtime::workers::PerWorker;
-
-use crate::sync::lock;
 
 /// The queues of all workers.
 #[derive(Debug, Default)]
@@ -41,12 +39,12 @@ pub(super) struct Numbered {
 impl Queues {
     /// Locks the queue of the current thread.
     pub(super) fn local(&self) -> MutexGuard<'_, Queue> {
-        lock(self.queues.local())
+        self.queues.local().lock()
     }
 
     /// Locks all queues, so that nobody else can append.
     pub(super) fn all(&self) -> Vec<MutexGuard<'_, Queue>> {
-        self.queues.all().map(lock).collect()
+        self.queues.all().map(Mutex::lock).collect()
     }
 
     /// Appends the record that `make` returns, and returns its number. The number is taken first, so the record
@@ -65,7 +63,7 @@ impl Queues {
     pub(super) fn take_records(&self, records: &mut Vec<Numbered>) -> u64 {
         let last = self.appended();
         for queue in self.queues.all() {
-            let mut queue = lock(queue);
+            let mut queue = queue.lock();
             // A later record must stay, because one of its predecessors may be in a queue that was already visited.
             let count = queue.records.partition_point(|numbered| numbered.number <= last);
             records.extend(queue.records.drain(..count));
@@ -77,7 +75,7 @@ impl Queues {
     /// Moves the waiting tasks of all queues into `woken`.
     pub(super) fn take_waiters(&self, woken: &mut Vec<Waker>) {
         for queue in self.queues.all() {
-            woken.append(&mut lock(queue).waiters);
+            woken.append(&mut queue.lock().waiters);
         }
     }
 }

@@ -5,17 +5,17 @@
 //! disk is slow, a background thread writes instead.
 
 use std::mem;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
+use parking_lot::MutexGuard;
 use tollgate_ratelimit::journal::Record;
 use tollgate_runtime::workers;
 
 use super::file::JournalFile;
 use super::{Journal, PendingWrite};
-use crate::sync::lock;
 
 /// Writes count as stalled once they have made no progress for this long.
 /// Larger: a stall is noticed late. Smaller: a busy disk counts as stalled.
@@ -78,8 +78,8 @@ impl Journal {
         let job = move |woken: &mut Vec<Waker>| {
             journal.queues.local().is_write_scheduled = false;
             match journal.file.try_lock() {
-                Ok(file) => journal.write_to(file, woken),
-                Err(_in_use) => journal.write_in_background(),
+                Some(file) => journal.write_to(file, woken),
+                None => journal.write_in_background(),
             }
         };
         workers::run_between_tasks(job).is_ok()
@@ -93,7 +93,7 @@ impl Journal {
         let journal = Arc::clone(self);
         self.runtime.spawn_blocking(move || {
             // The flag stays set while another write blocks, so that no further threads queue behind that.
-            let file = lock(&journal.file);
+            let file = journal.file.lock();
             journal.is_background_write_scheduled.store(false, Ordering::SeqCst);
             let mut woken = Vec::new();
             journal.write_to(file, &mut woken);
@@ -104,7 +104,7 @@ impl Journal {
     /// Writes all appended records, and wakes the tasks that wait for them. Blocks.
     pub(super) fn write(&self) {
         let mut woken = Vec::new();
-        self.write_to(lock(&self.file), &mut woken);
+        self.write_to(self.file.lock(), &mut woken);
         woken.into_iter().for_each(Waker::wake);
     }
 
@@ -145,7 +145,7 @@ impl Journal {
     /// give up: see `PendingWrite::with_max_stall`. Call it regularly.
     pub(in crate::wallet) fn check_for_stall(&self) {
         let written = self.written.load(Ordering::Acquire);
-        let mut backlog = lock(&self.backlog);
+        let mut backlog = self.backlog.lock();
         if written >= self.records() || self.is_broken() {
             *backlog = None;
         } else if backlog.is_none_or(|backlog| backlog.written != written) {

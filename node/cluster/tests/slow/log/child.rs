@@ -4,10 +4,11 @@ use std::env;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
+use parking_lot::Mutex;
 use tollgate_cluster::engine::sled::SledEngine;
 use tollgate_cluster::engine::writer::{self, SyncCallback};
 use tollgate_cluster::engine::{LogEngine, Slot};
@@ -102,7 +103,7 @@ pub(crate) fn run(directory: &Path, mode: Mode, limit: Option<&str>) -> Running 
 }
 
 fn parse_line(report: &Mutex<ChildReport>, line: &str) {
-    let mut report = report.lock().unwrap();
+    let mut report = report.lock();
     let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
     match word {
         "ready" => report.ready = true,
@@ -118,7 +119,7 @@ fn parse_line(report: &Mutex<ChildReport>, line: &str) {
 impl Running {
     /// Returns the progress reported so far.
     pub(crate) fn report(&self) -> ChildReport {
-        self.report.lock().unwrap().clone()
+        self.report.lock().clone()
     }
 
     /// Whether the child has exited.
@@ -132,7 +133,7 @@ impl Running {
         drop(self.child.kill());
         self.child.wait().unwrap();
         self.reader.join().unwrap();
-        Arc::try_unwrap(self.report).unwrap().into_inner().unwrap()
+        Arc::try_unwrap(self.report).unwrap().into_inner()
     }
 }
 

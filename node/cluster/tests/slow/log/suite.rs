@@ -2,7 +2,7 @@
 //! one that only remembers the last applied entry.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
@@ -10,6 +10,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot, SnapshotMeta};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, StorageError, StoredMembership};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::sled::{Owner, SledEngine};
@@ -31,7 +32,7 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<Applying, io::Error> {
-        Ok(self.applied.lock().unwrap().clone())
+        Ok(self.applied.lock().clone())
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
@@ -39,7 +40,7 @@ impl RaftStateMachine<Types> for Machine {
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let mut applied = self.applied.lock().unwrap();
+            let mut applied = self.applied.lock();
             applied.0 = Some(entry.log_id());
             if let Some(membership) = entry.get_membership() {
                 applied.1 = StoredMembership::new(Some(entry.log_id()), membership);
@@ -56,13 +57,13 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMetaOf<Types>, (): ()) -> Result<(), io::Error> {
-        *self.applied.lock().unwrap() = (meta.last_log_id, meta.last_membership.clone());
-        *self.snapshot.lock().unwrap() = Some(meta.clone());
+        *self.applied.lock() = (meta.last_log_id, meta.last_membership.clone());
+        *self.snapshot.lock() = Some(meta.clone());
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Types, ()>>, io::Error> {
-        let meta = self.snapshot.lock().unwrap().clone();
+        let meta = self.snapshot.lock().clone();
         Ok(meta.map(|meta| Snapshot { meta, snapshot: () }))
     }
 }
@@ -71,9 +72,9 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, ()>, io::Error> {
-        let (last_log_id, last_membership) = self.applied.lock().unwrap().clone();
+        let (last_log_id, last_membership) = self.applied.lock().clone();
         let meta = SnapshotMeta { last_log_id, last_membership };
-        *self.snapshot.lock().unwrap() = Some(meta.clone());
+        *self.snapshot.lock() = Some(meta.clone());
         Ok(Snapshot { meta, snapshot: () })
     }
 }

@@ -1,10 +1,11 @@
 //! Test nodes that are assembled as in `tollgate run`, on the loopback interface, with in-memory logs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use openraft::{Config, Raft};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, WriterThread};
@@ -156,7 +157,7 @@ fn join_hooks(replica: Replica, forward: Forward, identity: Arc<Mutex<NodeIdenti
         let (id, secrets) = replica
             .with_state(|state| state.cluster().map(|cluster| (cluster.id, cluster.secrets.clone())))
             .ok_or_else(not_yet)?;
-        let secret = identity.lock().unwrap().secret().clone();
+        let secret = identity.lock().secret().clone();
         let cluster = ClusterId::from_bytes(id).ok_or_else(not_yet)?;
         let authority = secrets.authority.ok_or_else(not_yet)?;
         let authority = Authority::open(cluster, &authority.certificate, &authority.key.0, &secret).unwrap();

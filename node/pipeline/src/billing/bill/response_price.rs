@@ -13,7 +13,7 @@
 //! `self.account` holds what requests of one consumer for one model and backend have in common. It is unrelated to the
 //! *provider account*, a ledger column that says which credential paid.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use tollgate_api::terms::TermValue;
 use tollgate_crds::{CLIENT_IDENTITY, FoundPrice, OwnPrices};
@@ -30,7 +30,7 @@ impl Bill<'_> {
     /// Returns the `Billing` of a response that names `model`: its price, that price's source, and the key of its
     /// ledger row. The account caches the result.
     pub(super) fn billing(&self, model: Option<&str>, circumstances: Circumstances) -> Arc<Billing> {
-        let mut known = self.account.billings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.account.billings.lock();
         let is_same =
             |one: &&Arc<Billing>| one.model.as_deref() == model && one.circumstances == circumstances;
         if let Some(billing) = known.iter().find(is_same) {

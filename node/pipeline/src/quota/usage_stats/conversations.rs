@@ -1,9 +1,8 @@
 //! Tracks the length of conversations that a provider stores. A request that continues from an earlier response uses
 //! the whole conversation as input, although the request does not contain it.
 
-use std::sync::{Mutex, PoisonError};
-
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 /// Max entries per generation. When the newer generation is full, it replaces the older one.
 const MAX_ENTRIES: usize = 50_000;
@@ -15,7 +14,7 @@ pub(crate) struct Conversations(Mutex<[HashMap<Box<str>, u64>; 2]>);
 impl Conversations {
     /// Records the length of the conversation that ends with response `id`.
     pub(super) fn record(&self, id: &str, tokens: u64) {
-        let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.0.lock();
         if generations[0].len() >= MAX_ENTRIES {
             let [newer, older] = &mut *generations;
             *older = std::mem::take(newer);
@@ -25,7 +24,7 @@ impl Conversations {
 
     /// Returns `None` if this node did not serve the response or has evicted it.
     pub(super) fn tokens(&self, id: &str) -> Option<u64> {
-        let generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let generations = self.0.lock();
         generations.iter().find_map(|generation| generation.get(id).copied())
     }
 }

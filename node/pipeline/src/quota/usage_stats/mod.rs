@@ -4,10 +4,11 @@ mod conversations;
 mod learned_price;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use hashbrown::DefaultHashBuilder;
 use lru::LruCache;
+use parking_lot::Mutex;
 use tollgate_ratelimit::response::{LengthCache, ModelProfile};
 
 use conversations::Conversations;
@@ -63,7 +64,7 @@ impl UsageStatsRegistry {
     /// Returns the learned price of a model at a backend. `names` is the backend, the model and the version of its
     /// configured price.
     pub(crate) fn learned_price(&self, names: impl Hash) -> Arc<LearnedPrice> {
-        let mut all = self.prices.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.prices.lock();
         if all.len() >= MAX_PAIRS {
             // Clients choose model names, and must not make the node forget a price. So the entries that have learned
             // nothing go first, and the least recently used others only if they fill more than half of the table.
@@ -78,7 +79,7 @@ impl UsageStatsRegistry {
     /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
     pub(crate) fn get(&self, consumer: &str, model: &str) -> UsageStats {
         let find = |profiles: &Mutex<Profiles>, consumer: &str| {
-            let mut all = profiles.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = profiles.lock();
             let profile =
                 Arc::clone(all.get_or_insert((consumer.to_owned(), model.to_owned()), Arc::default));
             if all.len() > MAX_PAIRS {

@@ -10,9 +10,10 @@ pub mod reports;
 mod shared_queue;
 mod turn;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::sync::Notify;
 use tollgate_cluster::member::Member;
@@ -70,7 +71,7 @@ impl Queues {
     ) -> Arc<SharedQueue> {
         let Destination { candidate, model, .. } = destination;
         let mut id = queue_id(&self.member, claim, destination);
-        let mut by_id = self.lock();
+        let mut by_id = self.by_id.lock();
         if by_id.len() >= MAX_QUEUES && !by_id.contains_key(&id) {
             // The empty model name selects the queue that all further models share.
             id = queue_id(&self.member, claim, Destination { model: "", ..destination });
@@ -87,11 +88,7 @@ impl Queues {
 
     /// The queue for a request, if this node has it.
     pub(crate) fn find(&self, claim: &Claim<'_>, destination: Destination<'_>) -> Option<Arc<SharedQueue>> {
-        self.lock().get(&queue_id(&self.member, claim, destination)).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<QueueId, Arc<SharedQueue>>> {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_id.lock().get(&queue_id(&self.member, claim, destination)).cloned()
     }
 }
 

@@ -37,7 +37,7 @@ pub struct QueueState {
 
 /// Summarizes this node's queues. Those with the most waiting requests come first.
 pub fn of(all: &Queues) -> Vec<QueueState> {
-    let queues: Vec<_> = all.lock().values().cloned().collect();
+    let queues: Vec<_> = all.by_id.lock().values().cloned().collect();
     let mut states: Vec<_> = queues.into_iter().map(|queue| summarize(&queue)).collect();
     states.sort_by_key(|state| std::cmp::Reverse(state.waiting));
     states.truncate(MAX_QUEUES);

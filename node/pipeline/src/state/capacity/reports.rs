@@ -28,7 +28,7 @@ const MAX_QUEUES_PER_QUERY: usize = 8;
 pub async fn run(all: Arc<Queues>) {
     let peers = all.member.node.gossip().peers();
     loop {
-        let mut used: Vec<_> = all.lock().iter().map(|(id, queue)| (*id, Arc::clone(queue))).collect();
+        let mut used: Vec<_> = all.by_id.lock().iter().map(|(id, queue)| (*id, Arc::clone(queue))).collect();
         used.retain(|(_, queue)| queue.idle_for() < IDLE_TIMEOUT);
         if used.is_empty() {
             all.used.notified().await;
@@ -53,7 +53,7 @@ pub async fn run(all: Arc<Queues>) {
 /// Responds with one report for each ID, or null for a queue that this node lacks.
 pub fn respond(all: &Queues, ids: &[QueueId]) -> Vec<u8> {
     let report = |id| {
-        let queue = all.lock().get(id).cloned()?;
+        let queue = all.by_id.lock().get(id).cloned()?;
         Some(queue.with(|queue| queue.report(clock::now())))
     };
     serde_json::to_vec(&ids.iter().map(report).collect::<Vec<_>>()).unwrap_or_default()

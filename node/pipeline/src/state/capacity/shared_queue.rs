@@ -12,10 +12,11 @@
 //! ends. To *draw* a slot is to lease one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::clock;
@@ -109,7 +110,7 @@ impl SharedQueue {
     /// Adds a request. If there is capacity for it, or it cannot wait, the decision is ready at once.
     pub(crate) fn enqueue(self: &Arc<Self>, pool: Option<PoolGauge>, request: Request) -> Waiting {
         let (sender, decision) = oneshot::channel();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.pool = pool;
         state.used_at = Instant::now();
         self.reconfigure(&mut state);
@@ -121,7 +122,7 @@ impl SharedQueue {
 
     /// Changes the queue, and admits what that allows.
     pub(super) fn update(self: &Arc<Self>, change: impl FnOnce(&mut Queue)) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.reconfigure(&mut state);
         change(&mut state.queue);
         self.poll(state, None);
@@ -129,7 +130,7 @@ impl SharedQueue {
 
     /// Reads the queue, or makes a change that cannot admit a request. Use `update` for other changes.
     pub(crate) fn with<T>(&self, run: impl FnOnce(&mut Queue) -> T) -> T {
-        run(&mut self.lock().queue)
+        run(&mut self.state.lock().queue)
     }
 
     /// Records that a client has left without a response, after its request had waited for this long.
@@ -139,13 +140,13 @@ impl SharedQueue {
 
     /// The queue's Capacity, and the number of requests that wait on this node.
     pub(super) fn capacity_and_waiting(&self) -> (Arc<Capacity>, usize) {
-        let state = self.lock();
+        let state = self.state.lock();
         (Arc::clone(&state.capacity), state.waiting.len())
     }
 
     /// The time since a request last entered the queue or waited in it.
     pub(super) fn idle_for(&self) -> Duration {
-        let state = self.lock();
+        let state = self.state.lock();
         if state.waiting.is_empty() { state.used_at.elapsed() } else { Duration::ZERO }
     }
 
@@ -154,13 +155,13 @@ impl SharedQueue {
         loop {
             if self.with(|queue| queue.is_busy()) {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 self.reconfigure(&mut state);
                 self.poll(state, None);
             } else if tokio::time::timeout(IDLE_TIMEOUT, self.became_busy.notified()).await.is_err() {
                 let timeout =
                     if self.with(|queue| queue.has_learned()) { LEARNED_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
-                let mut by_id = queues.lock();
+                let mut by_id = queues.by_id.lock();
                 // Two references mean that only `queues` and this task hold the queue, and no request does.
                 if Arc::strong_count(&self) == 2 && self.idle_for() >= timeout {
                     by_id.remove(&self.id);
@@ -272,7 +273,7 @@ impl SharedQueue {
             self.update(|queue| queue.end_slot_draw(DrawResult::of(&result), clock::now()));
             tokio::time::sleep(POLL_INTERVAL).await; // The wallet would repeat its denial at once.
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_drawing_slot = false;
         state.queue.end_slot_draw(DrawResult::of(&result), clock::now());
         self.poll(state, result.ok());
@@ -287,7 +288,7 @@ impl SharedQueue {
         latency_ms: u64,
     ) -> Result<WalletReservation, Refused> {
         let local_bucket = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             // Drop the cached bucket and look it up again, because the budget may have changed.
             state.local_buckets.retain(|(known, _)| *known != meter);
             self.local_bucket(&mut state, meter)
@@ -313,10 +314,6 @@ impl SharedQueue {
         state.local_buckets.push((meter, Arc::clone(&local_bucket)));
         Some(local_bucket)
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Waiting {
@@ -328,7 +325,7 @@ impl Waiting {
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        let mut state = self.queue.lock();
+        let mut state = self.queue.state.lock();
         if state.waiting.remove(&self.ticket).is_some() {
             state.queue.cancel(self.ticket);
         }

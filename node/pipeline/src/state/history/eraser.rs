@@ -10,10 +10,11 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tollgate_cluster::state::erasures::Erasure;
 use tollgate_cluster::state::history::Record;
 use tollgate_ledger::cluster::Cluster;
@@ -197,11 +198,7 @@ impl Eraser {
         applied: u64,
         install: impl FnOnce() -> io::Result<()>,
     ) -> Result<(), InheritError> {
-        let mut work = match self.work.try_lock() {
-            Ok(work) => work,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return Err(InheritError::Busy),
-        };
+        let mut work = self.work.try_lock().ok_or(InheritError::Busy)?;
         if work.is_closed {
             return Err(InheritError::Closed);
         }
@@ -267,7 +264,7 @@ impl Eraser {
     }
 
     fn work(&self) -> MutexGuard<'_, Work> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+        self.work.lock()
     }
 }
 

@@ -9,9 +9,10 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tollgate_cluster::gossip::view::ServingState;
@@ -89,7 +90,7 @@ impl History {
     }
 
     fn outgoing(&self) -> MutexGuard<'_, Option<Arc<OpenBundle>>> {
-        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outgoing.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Deletes a turn on all nodes. If a node is out of reach, the deletion is repeated when that node is back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::{StreamExt as _, stream};
+use parking_lot::Mutex;
 
 use super::queries::{MAX_CONCURRENT, MAX_ID_BYTES, TIMEOUT, live_peers, raw};
 use super::{Kept, Peer};
@@ -24,13 +24,9 @@ struct Deletion {
 pub(super) struct Unfinished(Mutex<BTreeMap<Deletion, BTreeSet<u64>>>);
 
 impl Unfinished {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Deletion, BTreeSet<u64>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records which nodes have missed a deletion. Returns `false` if there is no room.
     fn update(&self, deletion: Deletion, missed_by: BTreeSet<u64>) -> bool {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         all.remove(&deletion);
         if missed_by.is_empty() {
             return true;
@@ -78,7 +74,7 @@ impl Kept {
     /// Repeats each deletion that a node has missed which is now back or gone. All nodes get it again, because they
     /// may have copied the turn from that node. Blocks.
     pub(crate) fn repeat_missed_deletions(&self) {
-        if self.unfinished_deletions.lock().is_empty() {
+        if self.unfinished_deletions.0.lock().is_empty() {
             return;
         }
         let mut absent = self.other_running_members();
@@ -86,7 +82,7 @@ impl Kept {
             absent.remove(&peer_id);
         }
         let due: Vec<Deletion> = {
-            let all = self.unfinished_deletions.lock();
+            let all = self.unfinished_deletions.0.lock();
             let due = all.iter().filter(|(_, missed_by)| !missed_by.is_subset(&absent));
             due.map(|(deletion, _)| deletion.clone()).collect()
         };

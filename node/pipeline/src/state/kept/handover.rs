@@ -6,12 +6,13 @@
 //! a small offer. The receiver fetches the transfer page by page (`take_over`), and then responds to the offer.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use rand::seq::SliceRandom as _;
 use tokio::time::Instant;
 use tollgate_cluster::gossip::view::ServingState;
@@ -230,7 +231,7 @@ impl Kept {
     }
 
     fn transfers(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<[Bytes]>>> {
-        self.outgoing.transfers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outgoing.transfers.lock()
     }
 }
 

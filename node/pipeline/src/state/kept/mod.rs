@@ -20,9 +20,10 @@ mod shelf;
 pub(crate) mod wire;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use tollgate_api::objects::turns;
 use tollgate_cluster::member::Member;
 use tollgate_config::Config;
@@ -122,7 +123,7 @@ impl Kept {
         }
         let Placed { owner, id, entry } = placed;
         // The lock is held until the entry is stored, so an erasure is either listed here or finds the entry.
-        let erasures = self.erasures.read().unwrap_or_else(PoisonError::into_inner);
+        let erasures = self.erasures.read();
         let is_erased = erasures.iter().any(|(at_ms, person)| entry.provenance.names(person, *at_ms));
         is_erased || self.shelf(&id).insert(owner, id, entry)
     }
@@ -135,7 +136,7 @@ impl Kept {
     /// Removes a person's entries, and those that may repeat them.
     pub(crate) fn erase(&self, person: &Pseudonymizer) {
         {
-            let mut erasures = self.erasures.write().unwrap_or_else(PoisonError::into_inner);
+            let mut erasures = self.erasures.write();
             if erasures.len() == MAX_RECENT_ERASURES {
                 erasures.pop_front();
             }
@@ -146,7 +147,7 @@ impl Kept {
 
     pub(crate) fn remove_expired(&self, now_ms: u64) {
         let is_recent = |(at_ms, _): &(u64, Pseudonymizer)| now_ms.saturating_sub(*at_ms) < RECENT_ERASURE_MS;
-        self.erasures.write().unwrap_or_else(PoisonError::into_inner).retain(is_recent);
+        self.erasures.write().retain(is_recent);
         self.remove_by_provenance(|provenance| now_ms.saturating_sub(provenance.author.time_ms) > MAX_AGE_MS);
     }
 

@@ -2,9 +2,9 @@
 //! entries on, so that forbidden content never reaches it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tollgate_api::objects::items;
 use tollgate_cluster::run::Node;
@@ -69,7 +69,7 @@ impl Policy {
 impl Replies {
     /// The policy of `peer`, which is asked only if it has not replied recently.
     pub(super) async fn recent(&self, node: &Node, peer: &Peer) -> Reply {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.0.lock();
         let known = lock().get(&peer.0).filter(|(at, _)| at.elapsed() < MAX_AGE).cloned();
         if let Some((_, reply)) = known {
             return reply;

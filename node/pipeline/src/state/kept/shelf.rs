@@ -2,9 +2,9 @@
 //! evict the conversations of the others. An *owner* is the consumer or team that may use an entry.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use lru::LruCache;
+use parking_lot::Mutex;
 
 use super::Entry;
 use crate::state::objects::ids::Owner;
@@ -42,7 +42,7 @@ impl Shelf {
         if !fits(entry.bytes(), self.max_bytes) {
             return false;
         }
-        let mut contents = self.lock();
+        let mut contents = self.contents.lock();
         contents.change(owner, |share| {
             share.bytes += size(&entry);
             share.entries.put(id, entry)
@@ -57,7 +57,7 @@ impl Shelf {
 
     /// The entry and its owner, if that is one of `owners`.
     pub(super) fn get(&self, owners: &[Owner], id: &str) -> Option<(Owner, Entry)> {
-        let mut contents = self.lock();
+        let mut contents = self.contents.lock();
         owners
             .iter()
             .find_map(|owner| Some((*owner, contents.by_owner.get_mut(owner)?.entries.get(id)?.clone())))
@@ -65,11 +65,11 @@ impl Shelf {
 
     /// Returns whether there was such an entry.
     pub(super) fn remove(&self, owner: Owner, id: &str) -> bool {
-        self.lock().change(owner, |share| share.entries.pop(id))
+        self.contents.lock().change(owner, |share| share.entries.pop(id))
     }
 
     pub(super) fn remove_if(&self, owner: Owner, is_removed: impl Fn(&str, &Entry) -> bool) {
-        let mut contents = self.lock();
+        let mut contents = self.contents.lock();
         let entries = contents.by_owner.get(&owner).into_iter().flat_map(|share| &share.entries);
         let ids: Vec<String> =
             entries.filter(|(id, entry)| is_removed(id, entry)).map(|(id, _)| id.clone()).collect();
@@ -81,14 +81,10 @@ impl Shelf {
     /// All entries. Those of one owner start with the least recently used.
     pub(super) fn entries(&self) -> Vec<(Owner, String, Entry)> {
         let mut all = Vec::new();
-        for (owner, share) in &self.lock().by_owner {
+        for (owner, share) in &self.contents.lock().by_owner {
             all.extend(share.entries.iter().rev().map(|(id, entry)| (*owner, id.clone(), entry.clone())));
         }
         all
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Contents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -153,10 +149,10 @@ mod tests {
             [has(small, "0"), has(large, "0"), has(large, "199"), has(small, "199")],
             [true, false, true, false]
         );
-        assert!((MAX_BYTES - size(&entry(1024))..=MAX_BYTES).contains(&shelf.lock().bytes));
+        assert!((MAX_BYTES - size(&entry(1024))..=MAX_BYTES).contains(&shelf.contents.lock().bytes));
 
         shelf.remove_if(large, |_, _| true);
         assert!(shelf.remove(small, "0"));
-        assert_eq!(shelf.lock().bytes, 0);
+        assert_eq!(shelf.contents.lock().bytes, 0);
     }
 }

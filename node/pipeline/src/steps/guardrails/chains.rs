@@ -5,7 +5,6 @@
 //! So the masked values of each turn are stored under its response's ID, and the next request is searched for them.
 
 use std::collections::BTreeSet;
-use std::sync::PoisonError;
 
 use tollgate_api::spans;
 use tollgate_guardrails::{Finding, Reach};
@@ -33,13 +32,13 @@ impl Guard {
         let Some(previous) = spans::previous_response_id(request) else { return false };
         let inherited = Box::pin(vault.load_turn(&previous)).await;
         let has_values = !inherited.is_empty();
-        self.chain.lock().unwrap_or_else(PoisonError::into_inner).inherited = inherited;
+        self.chain.lock().inherited = inherited;
         has_values
     }
 
     /// Each inherited value, as a text with a finding that covers it.
     pub(super) fn inherited_findings(&self) -> Vec<(String, Finding)> {
-        let chain = self.chain.lock().unwrap_or_else(PoisonError::into_inner);
+        let chain = self.chain.lock();
         let with_finding = |(label, text): &(String, String)| {
             let rule = self.rules.iter().position(|rule| {
                 rule.restores && (rule.service.is_some() || rule.labels.contains(&label.as_str()))
@@ -55,7 +54,7 @@ impl Guard {
     /// Keeps this turn's values and the inherited ones for the next turn, if `body` has the ID of a response.
     pub(super) fn pass_on_values(&self, body: &[u8]) {
         let Some(vault) = &self.vault else { return };
-        let mut chain = self.chain.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut chain = self.chain.lock();
         if chain.inherited.is_empty() && self.masks().is_empty() {
             return;
         }

@@ -19,10 +19,11 @@ mod service_call;
 mod services;
 pub mod trial;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderMap, header};
+use parking_lot::{Mutex, MutexGuard};
 use tollgate_api::spans::{self, Format, Kind, Role};
 use tollgate_crds::{Guardrail, GuardrailAction, GuardrailRule, Unreadable};
 use tollgate_guardrails::{Finding, Masks, Phase, Scanner};
@@ -211,7 +212,7 @@ impl Guard {
 
     /// The results since the last call.
     pub(crate) fn take_results(&self) -> Results {
-        std::mem::take(&mut self.results.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.results.lock())
     }
 
     /// The text for a service, with asterisks in place of the values that are masked or blocked. Byte offsets stay the
@@ -261,12 +262,12 @@ impl Guard {
     }
 
     fn note(&self, rule: &GuardrailRule, phase: Phase, outcome: Outcome) {
-        let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut results = self.results.lock();
         results.add(&rule.name, phase.name(), outcome.name());
     }
 
     fn masks(&self) -> MutexGuard<'_, Masks> {
-        self.masks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.masks.lock()
     }
 }
 

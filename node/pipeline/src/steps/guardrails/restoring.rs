@@ -8,9 +8,10 @@
 //! Those items are only in memory, other nodes can fetch them, and `tollgate pseudonymize` removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tollgate_api::spans::{self, Replacement, Role, Span};
 use tollgate_crds::GuardrailRule;
 use tollgate_guardrails::placeholders::{self, Hash, Placeholder};
@@ -124,7 +125,7 @@ impl Vault {
         let mut wanted: Vec<Hash> =
             hashes.iter().copied().filter(|hash| self.load(*hash).is_none()).collect();
         {
-            let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut fetched = self.fetched.lock();
             // Ask for each placeholder only once, and for at most `MAX_FETCHED` in all.
             wanted.retain(|hash| fetched.len() < MAX_FETCHED && fetched.insert(*hash));
         }
@@ -185,7 +186,7 @@ impl Vault {
     }
 
     fn borrowed(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
-        self.borrowed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.borrowed.lock()
     }
 }
 

@@ -1,13 +1,13 @@
 //! Changes a response body on its way to the client. A stream is changed event by event, and any other body as a whole.
 
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body, Frame};
+use parking_lot::Mutex;
 use tollgate_api::exchange::{Adapter, ResponseAdapter};
 use tollgate_api::sse::Splitter;
 
@@ -127,7 +127,7 @@ impl FilteredBody {
             }
         }
         let Some(withheld) = &mut self.withheld else { return Poll::Ready(None) };
-        let end = ready!(withheld.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(cx));
+        let end = ready!(withheld.get_mut().as_mut().poll(cx));
         self.withheld = None;
         Poll::Ready((!end.is_empty()).then(|| Ok(Frame::data(end))))
     }
