@@ -38,6 +38,7 @@ const ACYCLIC: &[&str] = &[
     "node/admin/types/src",
     "node/cluster/src",
     "node/finance/src",
+    "node/history/src",
     "node/ledger/src",
     "node/logs/src",
     "node/mcp/src",

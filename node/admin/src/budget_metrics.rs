@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering;
 
 use metrics::{Key, Label, Recorder as _};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
+use tollgate_history::History;
 use tollgate_ledger::erased_names::ErasedNames;
 use tollgate_ledger::survey::{self, BucketUsage};
-use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::budget::{Budget, BudgetId};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_telemetry::metrics::{

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tollgate_admin_types::capacities::{Queue, QueueList};
 use tollgate_admin_types::incidents::UnansweredNode;
+use tollgate_history::peer::PeerRequest;
 use tollgate_pipeline::state::capacity::overview::{self, QueueState};
-use tollgate_pipeline::state::peer::PeerRequest;
 use tollgate_ratelimit::capacity::Meter;
 
 use super::admin_request::AdminRequest;

@@ -12,9 +12,9 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::transcript;
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
+use tollgate_history::{CONTENT_CHUNK_BYTES, History};
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_logs::content::{self, Direction, Header};
-use tollgate_pipeline::state::history::{CONTENT_CHUNK_BYTES, History};
 
 use super::admin_request::AdminRequest;
 use super::params;

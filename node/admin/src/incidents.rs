@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::incidents::{IncidentList, NodeIncident, SearchResult, UnansweredNode};
+use tollgate_history::History;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_logs::bundle::Origin;
 use tollgate_logs::incidents::{MAX_RESULTS, Search, SearchResults};
-use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
 use super::admin_request::AdminRequest;

@@ -8,8 +8,8 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::kubernetes::{ClusterSummary, Difference, Promotion};
 use tollgate_config::clusters::{ClusterNumber, KubernetesCluster, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
+use tollgate_history::peer::PeerRequest;
 use tollgate_kubernetes::DifferenceError;
-use tollgate_pipeline::state::peer::PeerRequest;
 
 use super::Admin;
 use super::admin_request::AdminRequest;

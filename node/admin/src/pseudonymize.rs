@@ -12,11 +12,11 @@ use tollgate_admin_types::pseudonymize::{PseudonymizeReport, PseudonymizeRequest
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
+use tollgate_history::{History, HistoryError};
 use tollgate_identity::person::full_consumer_name;
 use tollgate_ledger::archiver::Findings;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_logs::pseudonym::{Person, Pseudonymizer};
-use tollgate_pipeline::state::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::admin_request::AdminRequest;

@@ -8,10 +8,10 @@ use std::cmp::Reverse;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::incidents::UnansweredNode;
 use tollgate_admin_types::requests::{NodeRequest, RequestList};
+use tollgate_history::History;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::query::Filter;
 use tollgate_logs::requests::{COLUMNS, Found, MAX_RESULTS, Position, Request, Search};
-use tollgate_pipeline::state::history::History;
 use tollgate_ratelimit::money::parse_usd;
 
 use super::admin_request::AdminRequest;

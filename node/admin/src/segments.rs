@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::segments::{SegmentList, SegmentStatus};
-use tollgate_pipeline::state::history::History;
+use tollgate_history::History;
 use tollgate_ratelimit::quota_state::rows::{Granularity, TimePeriod};
 
 use super::admin_request::AdminRequest;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, stream};
 use serde_json::value::RawValue;
 use tollgate_cluster::run::RelayHandler;
-use tollgate_pipeline::state::peer::McpNotice;
+use tollgate_history::peer::McpNotice;
 
 use super::broker::{self, MAINTENANCE_INTERVAL, Operation};
 use super::state::McpGateway;

@@ -15,6 +15,7 @@ use http::{Response, StatusCode};
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 use tollgate_api::mcp::{JsonRpcError, Naming, rewrite_related_task};
+use tollgate_history::peer::{McpNotice, PeerRequest};
 use tollgate_pipeline::CheckedMessage;
 
 use super::broker::{self, Action, Event, Operation, Placement, QuestionId};
@@ -26,7 +27,6 @@ use super::session::BackendSession;
 use super::transport::{Outgoing, SHORT_TIMEOUT, Target};
 use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::state::peer::{McpNotice, PeerRequest};
 
 /// How long the client waits for a message to be delivered. Delivery to a slower server continues in the background.
 const DELIVERY_WAIT: Duration = Duration::from_secs(2);

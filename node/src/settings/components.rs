@@ -1,11 +1,11 @@
 //! Converts the arguments of `tollgate run` to the settings of the node's components.
 
 use http::HeaderMap;
+use tollgate_history::HistorySetup;
 use tollgate_kubernetes::{JoinSettings, Options};
 use tollgate_ledger::export::Export;
 use tollgate_ledger::spikes::SpikeRule;
 use tollgate_ledger::webhook::{Secrets, Webhook};
-use tollgate_pipeline::state::history::HistorySetup;
 use tollgate_upstream::outbound::JsonEndpoint;
 
 use super::{HistoryArgs, Run, Switch};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
+use tollgate_history::LogSetup;
 use tollgate_logs::requests::Limits;
-use tollgate_pipeline::state::history::LogSetup;
 
 use super::{QueryArgs, Switch, TimeRange, values};
 

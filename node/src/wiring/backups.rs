@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use tollgate_history::History;
 use tollgate_ledger::backup::ScheduleStatus;
-use tollgate_pipeline::state::history::History;
 
 use crate::settings::Run;
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use tollgate_admin::doctor::Exposure;
 use tollgate_admin::{self as admin};
 use tollgate_cluster::run::PeerQueryHandler;
+use tollgate_history::kept_peers;
+use tollgate_history::peer::PeerRequest;
 use tollgate_kubernetes::DifferenceRequests;
 use tollgate_mcp::{self as mcp, McpGateway};
-use tollgate_pipeline::state::peer::PeerRequest;
-use tollgate_pipeline::state::{capacity, kept_peers};
+use tollgate_pipeline::state::capacity;
 
 /// Handles the requests of other nodes.
 pub(super) fn peer_handler(
@@ -40,8 +41,8 @@ pub(super) fn peer_handler(
         Ok(PeerRequest::Session(agent)) => gateway.lineage.respond(&agent),
         Ok(PeerRequest::Doctor) => exposure.respond(&gateway),
         Ok(PeerRequest::Links) => admin::doctor::respond_with_links(&gateway.member),
-        Ok(PeerRequest::Items(query)) => kept_peers::respond_with_items(&gateway, &query),
-        Ok(PeerRequest::Kept(request)) => kept_peers::respond(&gateway, request),
+        Ok(PeerRequest::Items(query)) => kept_peers::respond_with_items(&gateway.history, &query),
+        Ok(PeerRequest::Kept(request)) => kept_peers::respond(&gateway.history, request),
         Ok(PeerRequest::KubernetesDifference) => {
             serde_json::to_vec(&differences.request().map_err(|error| error.to_string())).unwrap_or_default()
         }

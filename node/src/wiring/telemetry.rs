@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tollgate_cluster::cluster_metrics;
-use tollgate_pipeline::state::history::History;
+use tollgate_history::History;
 use tollgate_runtime::stop;
 use tollgate_telemetry::attributes::HeaderAttributes;
 use tollgate_telemetry::extra_labels::ExtraLabels;

@@ -12,7 +12,7 @@ use tollgate_cluster::gossip::Protocol;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::run::BrokenLink;
 use tollgate_cluster::state::nodes;
-use tollgate_pipeline::state::peer::PeerRequest;
+use tollgate_history::peer::PeerRequest;
 
 use super::MAX_NAMES;
 use crate::revocation::peers::{self, Peer};

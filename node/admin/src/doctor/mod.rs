@@ -16,7 +16,7 @@ use tollgate_admin_types::Extensible;
 use tollgate_admin_types::doctor::{self, Check, Report};
 use tollgate_cluster::member::Member;
 use tollgate_crds::Snapshot;
-use tollgate_pipeline::state::peer::PeerRequest;
+use tollgate_history::peer::PeerRequest;
 
 pub use self::configuration::open_routes_with_credentials;
 pub use self::links::respond_with_links;

@@ -12,8 +12,8 @@ use tollgate_cluster::member::Member;
 use tollgate_cluster::state::nodes;
 use tollgate_config::revocation::{Revocation, RevocationError, RevocationRequest};
 use tollgate_config::{ActiveConfig, Config};
+use tollgate_history::peer::PeerRequest;
 use tollgate_pipeline::state::gateway::Gateway;
-use tollgate_pipeline::state::peer::PeerRequest;
 
 use crate::consensus::{ClusterError, on_cluster_runtime};
 

@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::value::RawValue;
 use tokio::task::JoinHandle;
 use tollgate_crds::McpTransport;
+use tollgate_history::peer::PeerRequest;
 use tollgate_pipeline::CheckedMessage;
 
 use super::waiters::Reply;
@@ -19,7 +20,6 @@ use super::{Action, Broker, Event, Events, Operation, QuestionId};
 use crate::session::hash;
 use crate::transport::Failure;
 use tollgate_pipeline::state::gateway::Gateway;
-use tollgate_pipeline::state::peer::PeerRequest;
 
 /// How long another node has to accept an operation or a notice.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,12 +10,12 @@ use tollgate_api::terms::BillingTerms;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Access, BudgetRequest, Candidate, MatchedHttpRule, Rule};
+use tollgate_history::kept::recorder::NewTurn;
 
 use super::Call;
 use super::caller::Caller;
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
-use crate::state::kept::recorder::NewTurn;
 use crate::state::objects::affinity::Affinity;
 use crate::state::objects::scope::{Involvement, Scope};
 

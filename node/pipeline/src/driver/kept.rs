@@ -1,13 +1,13 @@
 //! Stores and deletes a caller's Responses API conversations, for backends that do not store responses themselves.
 //!
-//! A *turn* is one request with its response. The gateway keeps it in memory (`state::kept`), so that the client can
+//! A *turn* is one request with its response. The gateway keeps it in memory (`tollgate_history::kept`), so that the client can
 //! continue the conversation with `previous_response_id`.
 
 use tollgate_api::objects::turns;
+use tollgate_history::kept::recorder::{NewTurn, Recorder};
 
 use super::{Authorized, State};
 use crate::refusal::Refusal;
-use crate::state::kept::recorder::{NewTurn, Recorder};
 use crate::state::objects::scope::Scope;
 
 impl State {

@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
+use tollgate_history::owner::Owner;
 use tollgate_identity::share::is_fair_share;
 use tollgate_ratelimit::quota_state::jobs::{JobCommand, JobId};
 use tollgate_ratelimit::quota_state::limits::MAX_OPEN_JOBS;
@@ -39,7 +40,6 @@ use crate::quota::wait::Wait;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
 use crate::state::gateway::Gateway;
-use crate::state::objects::ids::Owner;
 
 /// Long enough for a leader election.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

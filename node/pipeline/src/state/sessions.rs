@@ -13,8 +13,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tollgate_cluster::member::Member;
 use tollgate_crds::NO_SESSION;
-
-use crate::state::peer::PeerRequest;
+use tollgate_history::peer::PeerRequest;
 
 /// These name the whole run: Envoy AI Gateway's header, and that of Claude Code, whose subagents share it.
 const RUN_HEADERS: [&str; 2] = ["agent-session-id", "x-claude-code-session-id"];

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::{Allowlist, ContentLog, Snapshot};
+use tollgate_history::kept::provenance::{Author, Provenance};
+use tollgate_history::residency::NodeLabels;
 use tollgate_identity::consumer::key_name;
 use tollgate_logs::content::{Allowance, ContentStore, Direction, Extent, Header, Share};
 use tollgate_runtime::clock;
@@ -19,8 +21,6 @@ use tollgate_telemetry::guardrails::PendingCheck;
 use crate::call::caller::Caller;
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
-use crate::state::kept::provenance::{Author, Provenance};
-use crate::state::residency::NodeLabels;
 use crate::steps::guardrails::Guard;
 
 /// The ContentLogs of one call or session.

@@ -19,10 +19,10 @@ use tokio::sync::Notify;
 use tollgate_cluster::member::Member;
 use tollgate_config::Config;
 use tollgate_crds::{Candidate, Claim};
+use tollgate_history::peer::QueueId;
 use tollgate_ratelimit::capacity::LimitId;
 use tollgate_routing::stable_hash;
 
-use super::peer::QueueId;
 pub(crate) use headers::{PickerHeaders, requested_priority, stated_timeout};
 pub(crate) use shared_queue::{Decision, SharedQueue, Waiting, millis};
 pub(crate) use turn::Turn;

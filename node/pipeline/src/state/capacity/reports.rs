@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::wallet::clock;
+use tollgate_history::peer::PeerRequest;
 use tollgate_ratelimit::capacity::Report;
 
 use super::shared_queue::millis;
 use super::{QueueId, Queues, SharedQueue};
-use crate::state::peer::PeerRequest;
 
 /// The interval between two fetches. Every node asks every other, so the interval grows by `MIN_INTERVAL` for each
 /// `NODES_PER_INTERVAL` other nodes, up to `MAX_INTERVAL`.

@@ -20,6 +20,7 @@ use data_encoding::BASE32_DNSSEC as BASE32;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use tollgate_crds::ResourceName;
+use tollgate_history::owner::Owner;
 use tollgate_identity::consumer::Consumer;
 
 /// All markers start with this.
@@ -44,10 +45,6 @@ const PREFIXES: [&str; 12] = [
     "batch_",
     "msgbatch_",
 ];
-
-/// A keyed hash that identifies a consumer or a team.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Owner(pub(crate) [u8; 8]);
 
 /// A keyed hash of a backend's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,19 +174,6 @@ impl ObjectCipher {
             context.update(part);
         }
         *context.sign().as_ref().first_chunk().expect("no tag is longer than the MAC")
-    }
-}
-
-impl Owner {
-    pub(crate) fn to_hex(self) -> String {
-        hex::encode(self.0)
-    }
-
-    /// The hash by which session affinity chooses a backend and key, in place of the hash of a session ID. It sends all
-    /// of an owner's new objects to one account, so that they can be used together.
-    pub(crate) const fn session(self) -> u32 {
-        let [a, b, c, d, ..] = self.0;
-        u32::from_le_bytes([a, b, c, d])
     }
 }
 

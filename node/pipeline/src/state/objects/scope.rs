@@ -14,9 +14,10 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::fields::{self, Field, Role};
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy, ObjectSharing};
+use tollgate_history::owner::Owner;
 use tollgate_identity::consumer::Consumer;
 
-use super::ids::{self, ObjectCipher, Origin, Owner, ProviderAccount};
+use super::ids::{self, ObjectCipher, Origin, ProviderAccount};
 use crate::refusal::Refusal;
 
 /// The max number of distinct objects that one request may name.

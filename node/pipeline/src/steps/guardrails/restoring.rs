@@ -4,7 +4,7 @@
 //! *restore* is to put the value back. A value's *reach* says who may get it back: client and tools, or tools only.
 //!
 //! A provider may keep a conversation, so a model can repeat a placeholder whose value the current request lacks. Each
-//! node therefore stores the values that it has masked among its [kept](crate::state::kept) items, through a `Vault`.
+//! node therefore stores the values that it has masked among its [kept](tollgate_history::kept) items, through a `Vault`.
 //! Those items are only in memory, other nodes can fetch them, and `tollgate pseudonymize` removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,11 @@ use tollgate_crds::GuardrailRule;
 use tollgate_guardrails::placeholders::{self, Hash, Placeholder};
 use tollgate_guardrails::service::Protocol;
 use tollgate_guardrails::{MaskedValue, Reach};
+use tollgate_history::kept::Entry;
+use tollgate_history::kept::provenance::Provenance;
+use tollgate_history::kept::wire::Placed;
+use tollgate_history::kept_peers;
+use tollgate_history::owner::Owner;
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::guardrails::Outcome;
 
@@ -25,11 +30,6 @@ use super::{Guard, Recipient};
 use crate::detach::detach;
 use crate::refusal::guardrail::Cause;
 use crate::state::gateway::Gateway;
-use crate::state::kept::Entry;
-use crate::state::kept::provenance::Provenance;
-use crate::state::kept::wire::Placed;
-use crate::state::kept_peers;
-use crate::state::objects::ids::Owner;
 
 /// The max number of placeholders that one call or session looks for on other nodes.
 const MAX_FETCHED: usize = 1_024;
@@ -152,7 +152,8 @@ impl Vault {
 
     /// Fetches those of `ids` that one other node has.
     async fn borrow(&self, ids: &[String]) {
-        let fetched = kept_peers::fetch_items(&self.gateway, &[self.owner], ids, &self.provenance).await;
+        let fetched =
+            kept_peers::fetch_items(&self.gateway.history, &[self.owner], ids, &self.provenance).await;
         self.borrowed().extend(fetched.into_iter().map(|(id, entry)| (id, entry.json)));
     }
 

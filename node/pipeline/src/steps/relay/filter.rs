@@ -10,9 +10,9 @@ use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 use tollgate_api::exchange::{Adapter, ResponseAdapter};
 use tollgate_api::sse::Splitter;
+use tollgate_history::kept::recorder::Recorder;
 
 use super::{ResponseAborted, ResponseBody};
-use crate::state::kept::recorder::Recorder;
 use crate::state::objects::scope::Rewriter;
 
 /// The max size of a body that is not a stream.

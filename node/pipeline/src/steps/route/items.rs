@@ -2,7 +2,7 @@
 //! backend see all of it.
 //!
 //! A request can refer to *items* (elements of earlier outputs) by ID, and to an earlier *turn* (a request with its
-//! response) by `previous_response_id`. Nodes keep both in memory (see [`crate::state::kept`]). A turn is kept as two
+//! response) by `previous_response_id`. Nodes keep both in memory (see [`tollgate_history::kept`]). A turn is kept as two
 //! *parts*, its input and its output. The request may also contain summaries that the gateway wrote.
 
 use std::collections::BTreeMap;
@@ -12,17 +12,17 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::{items, turns};
 use tollgate_api::summary;
+use tollgate_history::kept::provenance::Provenance;
+use tollgate_history::kept::recorder::NewTurn;
+use tollgate_history::kept::{self, ENTRY_BYTES, Entry};
+use tollgate_history::kept_peers;
+use tollgate_history::owner::Owner;
 
 use crate::call::kind::Kind;
 use crate::call::plan::Plan;
 use crate::call::{Call, CallContent, Ingress};
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
-use crate::state::kept::provenance::Provenance;
-use crate::state::kept::recorder::NewTurn;
-use crate::state::kept::{self, ENTRY_BYTES, Entry};
-use crate::state::kept_peers;
-use crate::state::objects::ids::Owner;
 use crate::state::objects::scope::Scope;
 use crate::steps::content;
 
@@ -108,8 +108,13 @@ impl Lookup<'_> {
                 match self.gateway.history.kept.get(&self.owners, id) {
                     Some(item) => found.extend([(item.id, item.entry)]),
                     None => found.extend(
-                        kept_peers::fetch_items(self.gateway, &self.owners, &ids[index..], self.provenance)
-                            .await,
+                        kept_peers::fetch_items(
+                            &self.gateway.history,
+                            &self.owners,
+                            &ids[index..],
+                            self.provenance,
+                        )
+                        .await,
                     ),
                 }
             }
@@ -129,7 +134,7 @@ impl Lookup<'_> {
         while let Some(id) = next.take() {
             let local = self.gateway.history.kept.get(&self.owners, &id).map(|part| part.entry);
             if local.is_none() && !fetched.contains_key(&id) {
-                fetched = kept_peers::fetch_parts(self.gateway, &self.owners, &id).await;
+                fetched = kept_peers::fetch_parts(&self.gateway.history, &self.owners, &id).await;
             }
             let part = local.or_else(|| fetched.remove(&id));
             let part = part.ok_or_else(|| Refusal::unknown_object(last, Some(turns::PREVIOUS)))?;

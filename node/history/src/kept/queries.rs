@@ -5,7 +5,7 @@ use std::time::Duration;
 use tollgate_cluster::run::Node;
 
 use super::Peer;
-use crate::state::objects::ids::Owner;
+use crate::owner::Owner;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// The max number of nodes that are asked at a time.

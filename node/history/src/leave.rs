@@ -21,7 +21,7 @@ use tollgate_logs::bundle::{Bundle, Origin};
 use tollgate_logs::handover::OpenBundle;
 
 use super::{History, eraser, export_content};
-use crate::state::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, PeerRequest};
+use crate::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, PeerRequest};
 
 /// How long a node that stops waits for its export. A node that leaves waits this long for each upload.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);

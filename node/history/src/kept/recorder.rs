@@ -20,24 +20,24 @@ use super::policy::Policy;
 use super::provenance::Provenance;
 use super::wire::Placed;
 use super::{Entry, Kept, input_id, is_part};
-use crate::state::objects::ids::Owner;
+use crate::owner::Owner;
 
 /// A request of the Responses API, before earlier turns were added and Guardrails changed it.
 #[derive(Clone)]
-pub(crate) struct NewTurn {
-    pub(crate) body: Bytes,
+pub struct NewTurn {
+    pub body: Bytes,
     /// The kept turn that it continues.
-    pub(crate) previous: Option<String>,
+    pub previous: Option<String>,
     /// The size of the conversation up to this request.
-    pub(crate) conversation_bytes: usize,
-    pub(crate) owner: Owner,
-    pub(crate) provenance: Arc<Provenance>,
+    pub conversation_bytes: usize,
+    pub owner: Owner,
+    pub provenance: Arc<Provenance>,
     /// `None` if this node may keep the turn.
-    pub(crate) keepers: Option<Keepers>,
+    pub keepers: Option<Keepers>,
 }
 
 /// Keeps what belongs to one response.
-pub(crate) struct Recorder {
+pub struct Recorder {
     kept: Arc<Kept>,
     destination: Destination,
     owner: Owner,
@@ -73,7 +73,7 @@ struct Withheld {
 
 impl Recorder {
     /// Keeps the input of the turn `id`. Returns `None` if the client wants nothing stored.
-    pub(crate) fn start(kept: &Arc<Kept>, id: String, turn: NewTurn) -> Option<Self> {
+    pub fn start(kept: &Arc<Kept>, id: String, turn: NewTurn) -> Option<Self> {
         let NewTurn { body, previous, conversation_bytes, owner, provenance, keepers } = turn;
         let policy = kept.policy();
         if !items::may_store(&body) {
@@ -107,12 +107,12 @@ impl Recorder {
     }
 
     /// Whether [`Self::finish`] has work to do.
-    pub(crate) const fn deposits(&self) -> bool {
+    pub const fn deposits(&self) -> bool {
         matches!(self.destination, Destination::Peer(_))
     }
 
     /// Reads a whole response or one event, and returns what the client gets now.
-    pub(crate) fn record(&mut self, text: Bytes) -> Bytes {
+    pub fn record(&mut self, text: Bytes) -> Bytes {
         if let Destination::Peer(Deposit { withheld: Some(withheld), .. }) = &mut self.destination {
             withheld.labelled.extend_from_slice(&text);
             withheld.unlabelled.extend_from_slice(&text);
@@ -146,7 +146,7 @@ impl Recorder {
 
     /// Ends the response. If another node is to keep the turn, returns a future that deposits it there, and then gives
     /// the rest of the response.
-    pub(crate) fn finish(&mut self) -> Option<BoxFuture<'static, Bytes>> {
+    pub fn finish(&mut self) -> Option<BoxFuture<'static, Bytes>> {
         let Destination::Peer(deposit) = &mut self.destination else { return None };
         let Deposit { keepers, mut entries, withheld } = std::mem::take(deposit);
         if !self.needs_input

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 
 use super::queries::{MAX_CONCURRENT, MAX_ID_BYTES, TIMEOUT, live_peers, raw};
 use super::{Kept, Peer};
-use crate::state::objects::ids::Owner;
-use crate::state::peer::{KeptRequest, PeerRequest};
+use crate::owner::Owner;
+use crate::peer::{KeptRequest, PeerRequest};
 
 /// The max number of deletions that wait for a node. Beyond it, the client is told to try again.
 const MAX_UNFINISHED: usize = 100_000;
@@ -41,7 +41,7 @@ impl Unfinished {
 
 impl Kept {
     /// Deletes a turn on all nodes. Returns whether any had it, or `None` if the client has to try again.
-    pub(crate) async fn delete_everywhere(&self, owners: &[Owner], id: &str) -> Option<bool> {
+    pub async fn delete_everywhere(&self, owners: &[Owner], id: &str) -> Option<bool> {
         if id.len() > MAX_ID_BYTES {
             return Some(false);
         }

@@ -13,11 +13,11 @@
 mod deletion;
 pub(crate) mod handover;
 pub(crate) mod policy;
-pub(crate) mod provenance;
+pub mod provenance;
 pub(crate) mod queries;
-pub(crate) mod recorder;
+pub mod recorder;
 mod shelf;
-pub(crate) mod wire;
+pub mod wire;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -33,11 +33,11 @@ use tollgate_runtime::clock::unix_ms;
 
 use self::policy::Policy;
 use self::provenance::Provenance;
-pub(crate) use self::shelf::ENTRY_BYTES;
+pub use self::shelf::ENTRY_BYTES;
 use self::shelf::Shelf;
 use self::wire::Placed;
-use super::objects::ids::Owner;
 use super::residency::NodeLabels;
+use crate::owner::Owner;
 
 const MAX_ITEM_BYTES: usize = 64 * 1024 * 1024;
 /// OpenAI keeps a response for this long ("Conversation state" in its guides).
@@ -50,7 +50,7 @@ const RECENT_ERASURE_MS: u64 = HOUR_MS;
 pub(crate) type Peer = (u64, String);
 
 /// The items and turns of this node.
-pub(crate) struct Kept {
+pub struct Kept {
     items: Shelf,
     turns: Shelf,
     member: Arc<Member>,
@@ -71,17 +71,17 @@ pub(crate) struct Settings {
 
 /// An item, or a part of a turn.
 #[derive(Clone)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// The item, or the array of a part's items.
-    pub(crate) json: Bytes,
+    pub json: Bytes,
     /// The ID of the part before this one.
-    pub(crate) previous: Option<String>,
-    pub(crate) provenance: Arc<Provenance>,
+    pub previous: Option<String>,
+    pub provenance: Arc<Provenance>,
 }
 
 impl Entry {
     /// The memory that the entry takes, besides [`ENTRY_BYTES`].
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.json.len() + self.provenance.bytes()
     }
 }
@@ -102,7 +102,7 @@ impl Kept {
     }
 
     /// What this node may keep.
-    pub(crate) fn policy(&self) -> Policy {
+    pub fn policy(&self) -> Policy {
         let Settings { max_turn_bytes, content_labels } = &self.settings;
         let region = &self.member.node.member().region;
         let labels = NodeLabels::new(content_labels, region, &self.config.latest().snapshot);
@@ -110,14 +110,14 @@ impl Kept {
     }
 
     /// The entry and its owner, if that is one of `owners`.
-    pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<Placed> {
+    pub fn get(&self, owners: &[Owner], id: &str) -> Option<Placed> {
         let (owner, entry) = self.shelf(id).get(owners, id)?;
         Some(Placed { owner, id: id.to_owned(), entry })
     }
 
     /// Stores an entry, unless its author has been erased meanwhile. Returns `false` if `policy`, which is this node's
     /// own, refuses it.
-    pub(crate) fn insert(&self, policy: &Policy, placed: Placed) -> bool {
+    pub fn insert(&self, policy: &Policy, placed: Placed) -> bool {
         if !policy.accepts(&placed) {
             return false;
         }
@@ -181,7 +181,7 @@ impl Kept {
 }
 
 /// Whether an ID is that of a turn's input or output, and not of an item.
-pub(crate) fn is_part(id: &str) -> bool {
+pub fn is_part(id: &str) -> bool {
     turns::is_kept(id)
 }
 

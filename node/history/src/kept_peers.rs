@@ -17,9 +17,9 @@ use super::kept::provenance::Provenance;
 use super::kept::queries::{MAX_CONCURRENT, MAX_ID_BYTES, TIMEOUT, live_peers, raw};
 use super::kept::wire::{self, PAGE_BYTES, Placed};
 use super::kept::{Entry, Peer};
-use crate::state::gateway::Gateway;
-use crate::state::objects::ids::Owner;
-use crate::state::peer::{ItemQuery, KeptRequest, PeerRequest};
+use crate::History;
+use crate::owner::Owner;
+use crate::peer::{ItemQuery, KeptRequest, PeerRequest};
 
 /// The max IDs in one query. With `MAX_ID_BYTES`, this keeps a query within its limit of 4 KiB.
 const MAX_IDS: usize = 48;
@@ -33,8 +33,8 @@ const NO_ITEMS: &[u8] = b"{}";
 ///
 /// An older release does not say whose its items are. They get the provenance `asker`, and no copy is kept, because an
 /// erasure could not find it.
-pub(crate) async fn fetch_items(
-    gateway: &Gateway,
+pub async fn fetch_items(
+    history: &History,
     owners: &[Owner],
     ids: &[String],
     asker: &Provenance,
@@ -48,12 +48,12 @@ pub(crate) async fn fetch_items(
 
     let with_provenance = query.clone();
     let request = move |offset| PeerRequest::Kept(KeptRequest::Items(with_provenance(offset)));
-    let result = fetch(gateway, &ids[0], request).await;
+    let result = fetch(history, &ids[0], request).await;
     if !result.is_empty() {
-        return keep_copies(gateway, &result);
+        return keep_copies(history, &result);
     }
 
-    let result = fetch(gateway, &ids[0], move |offset| PeerRequest::Items(query(offset))).await;
+    let result = fetch(history, &ids[0], move |offset| PeerRequest::Items(query(offset))).await;
     let fetched: BTreeMap<String, &RawValue> = serde_json::from_slice(&result).unwrap_or_default();
     let provenance = Arc::new(asker.clone());
     let entry = |item: &RawValue| Entry {
@@ -65,18 +65,18 @@ pub(crate) async fn fetch_items(
 }
 
 /// Fetches a part of a turn, together with some of the parts before it, and keeps copies if this node may.
-pub(crate) async fn fetch_parts(gateway: &Gateway, owners: &[Owner], id: &str) -> BTreeMap<String, Entry> {
+pub async fn fetch_parts(history: &History, owners: &[Owner], id: &str) -> BTreeMap<String, Entry> {
     let asking = raw(owners);
     let wanted = id.to_owned();
     let query = move |offset| {
         PeerRequest::Kept(KeptRequest::Parts { owners: asking.clone(), id: wanted.clone(), offset })
     };
-    keep_copies(gateway, &fetch(gateway, id, query).await)
+    keep_copies(history, &fetch(history, id, query).await)
 }
 
 /// Decodes entries, and keeps those that this node's policy accepts. Returns all by their IDs.
-fn keep_copies(gateway: &Gateway, mut encoded: &[u8]) -> BTreeMap<String, Entry> {
-    let kept = &gateway.history.kept;
+fn keep_copies(history: &History, mut encoded: &[u8]) -> BTreeMap<String, Entry> {
+    let kept = &history.kept;
     let policy = kept.policy();
     let mut entries = BTreeMap::new();
     while let Some(placed) = kept.decode(&mut encoded) {
@@ -90,14 +90,14 @@ fn keep_copies(gateway: &Gateway, mut encoded: &[u8]) -> BTreeMap<String, Entry>
 /// taken its entries over, so all are asked. `query` builds the request for a byte offset. The result is empty if no
 /// node has anything.
 async fn fetch(
-    gateway: &Gateway,
+    history: &History,
     id: &str,
     query: impl Fn(usize) -> PeerRequest + Clone + Send + Sync + 'static,
 ) -> Vec<u8> {
     if id.len() > MAX_ID_BYTES {
         return Vec::new();
     }
-    let node = &gateway.member.node;
+    let node = &history.member.node;
     let rounds = peers_to_ask(node, id);
 
     let peer_query = node.peer_query().clone();
@@ -117,7 +117,7 @@ async fn fetch(
         }
     };
     // The connections between nodes belong to the cluster's runtime.
-    let task = gateway.member.runtime().spawn(async move {
+    let task = history.member.runtime().spawn(async move {
         for peers in rounds {
             let mut results = stream::iter(peers).map(ask.clone()).buffer_unordered(MAX_CONCURRENT);
             while let Some(result) = results.next().await {
@@ -155,9 +155,9 @@ fn typed(owners: &[[u8; 8]]) -> Vec<Owner> {
 }
 
 /// Responds to [`PeerRequest::Items`] with one page of a JSON object that maps IDs to items. Blocks.
-pub fn respond_with_items(gateway: &Gateway, query: &ItemQuery) -> Vec<u8> {
+pub fn respond_with_items(history: &History, query: &ItemQuery) -> Vec<u8> {
     let mut parts = vec![Bytes::from_static(b"{")];
-    for Placed { id, entry, .. } in find_items(gateway, query) {
+    for Placed { id, entry, .. } in find_items(history, query) {
         let comma = if parts.len() > 1 { "," } else { "" };
         parts.extend([format!("{comma}{}:", serde_json::Value::from(id)).into(), entry.json]);
     }
@@ -167,8 +167,8 @@ pub fn respond_with_items(gateway: &Gateway, query: &ItemQuery) -> Vec<u8> {
 
 /// The items that this node has. No more are added once they fill a page, so the sender may have to ask again for the
 /// rest. Blocks.
-fn find_items(gateway: &Gateway, ItemQuery { owners, ids, .. }: &ItemQuery) -> Vec<Placed> {
-    if !gateway.history.has_applied_erasures() {
+fn find_items(history: &History, ItemQuery { owners, ids, .. }: &ItemQuery) -> Vec<Placed> {
+    if !history.has_applied_erasures() {
         return Vec::new();
     }
     let owners = typed(owners);
@@ -176,7 +176,7 @@ fn find_items(gateway: &Gateway, ItemQuery { owners, ids, .. }: &ItemQuery) -> V
     let mut size = 0;
     for id in ids {
         if size < PAGE_BYTES
-            && let Some(item) = gateway.history.kept.get(&owners, id)
+            && let Some(item) = history.kept.get(&owners, id)
         {
             size += item.entry.json.len();
             found.push(item);
@@ -186,10 +186,9 @@ fn find_items(gateway: &Gateway, ItemQuery { owners, ids, .. }: &ItemQuery) -> V
 }
 
 /// Responds to any other query. Blocks.
-pub fn respond(gateway: &Gateway, request: KeptRequest) -> Vec<u8> {
-    let history = &gateway.history;
+pub fn respond(history: &History, request: KeptRequest) -> Vec<u8> {
     match request {
-        KeptRequest::Parts { owners, id, offset } => respond_with_parts(gateway, &typed(&owners), id, offset),
+        KeptRequest::Parts { owners, id, offset } => respond_with_parts(history, &typed(&owners), id, offset),
         KeptRequest::Delete { owners, id } => {
             history.kept.delete(&typed(&owners), &id).to_string().into_bytes()
         }
@@ -197,7 +196,7 @@ pub fn respond(gateway: &Gateway, request: KeptRequest) -> Vec<u8> {
         KeptRequest::Keep { from, transfer } => history.keep_for(from, transfer).to_string().into_bytes(),
         KeptRequest::Page { offset, transfer } => history.kept.page(transfer, offset),
         KeptRequest::Items(query) => {
-            let encoded: Vec<Bytes> = find_items(gateway, &query).iter().flat_map(Placed::encode).collect();
+            let encoded: Vec<Bytes> = find_items(history, &query).iter().flat_map(Placed::encode).collect();
             wire::page(&encoded, query.offset)
         }
         KeptRequest::Policy => serde_json::to_vec(&history.kept.policy()).unwrap_or_default(),
@@ -205,8 +204,8 @@ pub fn respond(gateway: &Gateway, request: KeptRequest) -> Vec<u8> {
 }
 
 /// Responds with one page of the part `id` and the parts before it. No more parts are added once they fill a page.
-fn respond_with_parts(gateway: &Gateway, owners: &[Owner], id: String, offset: usize) -> Vec<u8> {
-    if !gateway.history.has_applied_erasures() {
+fn respond_with_parts(history: &History, owners: &[Owner], id: String, offset: usize) -> Vec<u8> {
+    if !history.has_applied_erasures() {
         return Vec::new();
     }
     let mut encoded = Vec::new();
@@ -214,7 +213,7 @@ fn respond_with_parts(gateway: &Gateway, owners: &[Owner], id: String, offset: u
     let mut next = Some(id);
     while size < PAGE_BYTES
         && let Some(id) = next.take()
-        && let Some(part) = gateway.history.kept.get(owners, &id)
+        && let Some(part) = history.kept.get(owners, &id)
     {
         next.clone_from(&part.entry.previous);
         let [head, json] = part.encode();

@@ -22,8 +22,8 @@ use super::policy::{self, Policy, Reply};
 use super::provenance::Provenance;
 use super::wire::{self, PAGE_BYTES, Placed};
 use super::{Kept, Peer};
-use crate::state::objects::ids::Owner;
-use crate::state::peer::{KeptOffer, KeptRequest, PeerRequest};
+use crate::owner::Owner;
+use crate::peer::{KeptOffer, KeptRequest, PeerRequest};
 
 /// How long a node waits for all its offers of the same entries together.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(super) struct Outgoing {
 
 /// The nodes that may keep what this node may not, in the order in which they are tried.
 #[derive(Clone, Default)]
-pub(crate) struct Keepers(Vec<(Peer, Policy)>);
+pub struct Keepers(Vec<(Peer, Policy)>);
 
 impl Keepers {
     /// Removes the nodes that have no room for a conversation of this size, and returns whether any is left.
@@ -100,7 +100,7 @@ impl Kept {
 
     /// Finds the serving nodes that residency allows for `provenance`. Those of this region come first. Within a
     /// region, all nodes choose the same order for an owner, so that a conversation stays in one place.
-    pub(crate) async fn keepers(self: &Arc<Self>, owner: Owner, provenance: &Provenance) -> Keepers {
+    pub async fn keepers(self: &Arc<Self>, owner: Owner, provenance: &Provenance) -> Keepers {
         let (mut near, mut far) = serving_peers(&self.member.node);
         let rank = |(id, _): &Peer| (id ^ u64::from_le_bytes(owner.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         near.sort_by_key(rank);
@@ -122,7 +122,7 @@ impl Kept {
     }
 
     /// Has `keepers` store entries that this node may not keep. Returns those that none has taken.
-    pub(crate) async fn deposit(self: &Arc<Self>, keepers: Keepers, mut entries: Vec<Placed>) -> Vec<Placed> {
+    pub async fn deposit(self: &Arc<Self>, keepers: Keepers, mut entries: Vec<Placed>) -> Vec<Placed> {
         let kept = Arc::clone(self);
         let all = entries.clone();
         let task = self.member.runtime().spawn(async move {

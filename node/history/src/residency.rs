@@ -10,7 +10,7 @@ const REGION_LABEL: &str = "region";
 
 /// The labels of one node. Nodes send them to each other, so new fields must be optional.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct NodeLabels {
+pub struct NodeLabels {
     labels: BTreeMap<String, String>,
     /// Whether the node has `--content-labels`.
     is_labelled: bool,
@@ -18,7 +18,7 @@ pub(crate) struct NodeLabels {
 
 impl NodeLabels {
     /// The labels of a node with these `--content-labels` and this `--region`.
-    pub(crate) fn new(configured: &BTreeMap<String, String>, region: &str, snapshot: &Snapshot) -> Self {
+    pub fn new(configured: &BTreeMap<String, String>, region: &str, snapshot: &Snapshot) -> Self {
         let mut labels = configured.clone();
         // Nodes and backends may name their regions differently. So the node's region counts as a label only if some
         // backend uses the same name.
@@ -34,7 +34,7 @@ impl NodeLabels {
     }
 
     /// A node with configured labels must match the limits. A node without any only must not contradict them.
-    pub(crate) fn satisfy(&self, allowed: &Allowlist) -> bool {
+    pub fn satisfy(&self, allowed: &Allowlist) -> bool {
         if self.is_labelled { allowed.allows_place(&self.labels) } else { !allowed.contradicts(&self.labels) }
     }
 }

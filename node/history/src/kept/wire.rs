@@ -11,17 +11,17 @@ use tollgate_crds::Snapshot;
 
 use super::Entry;
 use super::provenance::{Author, LabelLimit, Provenance};
-use crate::state::objects::ids::Owner;
+use crate::owner::Owner;
 
 /// The size of a full page. A shorter page is the last of its result.
 pub(crate) const PAGE_BYTES: usize = 512 * 1024;
 
 /// An entry with the owner and ID under which it is stored.
 #[derive(Clone)]
-pub(crate) struct Placed {
-    pub(crate) owner: Owner,
-    pub(crate) id: String,
-    pub(crate) entry: Entry,
+pub struct Placed {
+    pub owner: Owner,
+    pub id: String,
+    pub entry: Entry,
 }
 
 /// The line of JSON before an entry's content. Older releases neither send nor read `sources` and `limits`.

@@ -23,7 +23,7 @@ use tollgate_logs::pseudonym::{HashedPerson, Pseudonymizer};
 use tollgate_ratelimit::time::HOUR_MS;
 use tollgate_runtime::clock::unix_ms;
 
-use crate::state::kept::Kept;
+use crate::kept::Kept;
 
 /// How often a caller that waits for this node to become current checks again.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -2,7 +2,7 @@
 //!
 //! - A node that leaves the cluster passes on its log files (`leave` is the sending side). It sends one request for
 //!   each step: begin, fetch a chunk, install.
-//! - A node that stops passes on the Responses API conversations that it keeps in memory (`state::kept`).
+//! - A node that stops passes on the Responses API conversations that it keeps in memory (`kept`).
 //!
 //! Both go through `Eraser::inherit`, which refuses data that may still name a person whom this node has erased.
 
@@ -14,7 +14,7 @@ use tollgate_logs::handover::{Chunk, Offer};
 
 use super::History;
 use super::eraser::InheritError;
-use crate::state::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, KeptOffer, PeerRequest};
+use crate::peer::{ChunkQuery, HandoverReply, HandoverRequest, HandoverStep, KeptOffer, PeerRequest};
 
 /// The timeout for one chunk. It is shorter than that of the node that waits for the step.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(8);

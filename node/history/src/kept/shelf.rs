@@ -7,10 +7,10 @@ use lru::LruCache;
 use parking_lot::Mutex;
 
 use super::Entry;
-use crate::state::objects::ids::Owner;
+use crate::owner::Owner;
 
 /// The approximate memory of an entry besides its JSON.
-pub(crate) const ENTRY_BYTES: usize = 512;
+pub const ENTRY_BYTES: usize = 512;
 
 /// Entries by owner and ID.
 pub(super) struct Shelf {

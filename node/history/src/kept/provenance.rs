@@ -15,15 +15,15 @@ pub(crate) type LabelLimit = Vec<(String, String)>;
 
 /// The request that an entry is from.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Author {
-    pub(crate) names: CallerNames,
-    pub(crate) time_ms: u64,
+pub struct Author {
+    pub names: CallerNames,
+    pub time_ms: u64,
 }
 
 /// An entry's author, and the other callers whose content it may repeat.
 #[derive(Clone)]
-pub(crate) struct Provenance {
-    pub(crate) author: Author,
+pub struct Provenance {
+    pub author: Author,
     /// The other authors of the turns and items that the request has referred to, each with their earliest time.
     pub(super) sources: BTreeMap<CallerNames, u64>,
     /// The limits of the author and of all sources.
@@ -31,14 +31,14 @@ pub(crate) struct Provenance {
 }
 
 impl Provenance {
-    pub(crate) fn new<'a>(author: Author, allowlists: impl Iterator<Item = &'a Allowlist>) -> Self {
+    pub fn new<'a>(author: Author, allowlists: impl Iterator<Item = &'a Allowlist>) -> Self {
         let limits = allowlists.filter(|allowed| allowed.limits_labels());
         let limits = limits.map(|allowed| allowed.backend_labels().to_vec()).collect();
         Self { author, sources: BTreeMap::new(), limits }
     }
 
     /// Records that the request contains an entry with the provenance `other`.
-    pub(crate) fn include(&mut self, other: &Self) {
+    pub fn include(&mut self, other: &Self) {
         for (names, time_ms) in other.authors().filter(|(names, _)| **names != self.author.names) {
             let earliest_ms = self.sources.entry(names.clone()).or_insert(time_ms);
             *earliest_ms = time_ms.min(*earliest_ms);

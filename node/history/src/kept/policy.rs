@@ -13,8 +13,8 @@ use tollgate_crds::Allowlist;
 use super::provenance::Provenance;
 use super::wire::Placed;
 use super::{MAX_ITEM_BYTES, Peer, is_part, shelf};
-use crate::state::peer::{KeptRequest, PeerRequest};
-use crate::state::residency::NodeLabels;
+use crate::peer::{KeptRequest, PeerRequest};
+use crate::residency::NodeLabels;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a peer's reply, or its silence, is remembered. A policy changes with a restart, or with a backend's labels.
@@ -22,7 +22,7 @@ const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// A node's settings for kept entries. Nodes send it to each other, so new fields must be optional.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Policy {
+pub struct Policy {
     pub(super) labels: NodeLabels,
     /// `--kept-turns-size`.
     pub(super) max_turn_bytes: usize,
@@ -43,13 +43,13 @@ pub(super) struct Replies(Mutex<BTreeMap<u64, (Instant, Reply)>>);
 
 impl Policy {
     /// Whether residency lets the node keep content of this provenance.
-    pub(crate) fn allows(&self, provenance: &Provenance) -> bool {
+    pub fn allows(&self, provenance: &Provenance) -> bool {
         let mut limits = provenance.limits.iter();
         limits.all(|limit| self.labels.satisfy(&Allowlist::of_backend_labels(limit.clone())))
     }
 
     /// Whether the node keeps any turns and items.
-    pub(crate) const fn keeps_conversations(&self) -> bool {
+    pub const fn keeps_conversations(&self) -> bool {
         self.max_turn_bytes > 0
     }
 

@@ -1,13 +1,27 @@
-//! Starts the background tasks of [`tollgate_ledger`] and handles ledger queries from other nodes.
+//! What a node stores about past requests, and how it shares that with other nodes. [`History`] holds it, starts the
+//! background tasks of [`tollgate_ledger`], and handles other nodes' queries.
 //!
-//! The *archive* is this node's copy of the ledger's segments. The *request log* has one record for each request, and
-//! the *content store* has the prompts and responses that ContentLog policies record. To *pseudonymize* a person is to
-//! replace their names in these records.
+//! ```text
+//!  peer               every request that one node sends to another
+//!  queries            searches in the logs of all nodes
+//!  leave, inherit     a node that leaves passes its logs to another
+//!  eraser             replaces a person's names in the logs
+//!  kept, kept_peers   Responses API conversations, which nodes keep in memory
+//!  residency          whether a node may store a caller's content
+//! ```
+
+#![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
+#![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
 mod eraser;
 mod inherit;
+pub mod kept;
+pub mod kept_peers;
 mod leave;
+pub mod owner;
+pub mod peer;
 mod queries;
+pub mod residency;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -44,8 +58,8 @@ use tollgate_runtime::clock::unix_ms;
 use tollgate_runtime::threads::{SpawnError, spawn_periodic};
 
 use self::eraser::{Eraser, Scope};
+use self::kept::Kept;
 pub use self::queries::{LogResponses, StoppedNode};
-use super::kept::{self, Kept};
 
 /// The size of a chunk of content. It fits into one response between nodes.
 pub const CONTENT_CHUNK_BYTES: usize = 1 << 20;
@@ -68,17 +82,17 @@ pub struct History {
     pub incidents: Arc<Incidents>,
     pub content: Arc<ContentStore>,
     /// The labels of the places in which this node stores content.
-    pub(crate) content_labels: BTreeMap<String, String>,
+    pub content_labels: BTreeMap<String, String>,
     /// The turns and items that clients of the Responses API may refer to.
-    pub(crate) kept: Arc<Kept>,
+    pub kept: Arc<Kept>,
     /// The leader's daily comparisons with providers' reports.
     pub checks: Arc<Checks>,
     /// The spend of each agent session. Set if alerts on spikes in spend are on.
     pub sessions: Option<Arc<SessionSpend>>,
     /// The receiver of alerts.
-    pub(crate) webhook: Option<Arc<Webhook>>,
+    pub webhook: Option<Arc<Webhook>>,
     /// The buckets that have refused requests, for budget warnings.
-    pub(crate) exhausted: Arc<ExhaustedBuckets>,
+    pub exhausted: Arc<ExhaustedBuckets>,
     /// The number of exported segments, if this node exports them.
     pub exported: Option<Arc<AtomicUsize>>,
     /// Caches whether the cluster's data format allows all ledger columns, so that requests need not read the

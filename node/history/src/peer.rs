@@ -15,7 +15,7 @@ use tollgate_ledger::cluster::{LedgerRequest, PREFIX};
 use tollgate_logs::handover::{Chunk, Offer};
 
 /// Identifies a capacity queue on all nodes.
-pub(crate) type QueueId = u64;
+pub type QueueId = u64;
 
 /// The bytes of an `Owner`: a keyed hash of the consumer or team that stored data belongs to.
 type OwnerBytes = [u8; 8];
@@ -71,7 +71,7 @@ pub enum PeerRequest {
     Kept(KeptRequest),
 }
 
-/// A request about the Responses API conversations that nodes keep in memory (see `state::kept`).
+/// A request about the Responses API conversations that nodes keep in memory (see `kept`).
 ///
 /// A *turn* is one request with its response. It is kept as two *parts*, the input and the output, and each part names
 /// the part before it. `owners` are the client's consumer and team, and only their turns are found.
