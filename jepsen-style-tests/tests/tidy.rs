@@ -283,7 +283,8 @@ fn crates_do_not_depend_on_what_they_do_not_need() {
     }
 }
 
-/// Cargo unifies features across a workspace build, so one dependency that asked for the faults would put them in `tollgate`.
+/// Cargo unifies features across a workspace build, so one dependency that asked for the faults would put them in
+/// `tollgate`.
 #[test]
 fn no_default_build_has_planted_faults() {
     let mut tree = std::process::Command::new(env!("CARGO"));

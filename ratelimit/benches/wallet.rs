@@ -15,7 +15,7 @@ use tollgate_ratelimit::quota_state::outcome::{
 use tollgate_ratelimit::quota_state::rows::{Row, RowKey};
 use tollgate_ratelimit::time::{NodeTime, Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::wallet::{LocalBucket, Part, Terms, Wallet};
+use tollgate_ratelimit::wallet::{LocalBucket, Portion, Terms, Wallet};
 
 const RUNS: usize = 201;
 const PAIRS: u32 = 20_000;
@@ -97,14 +97,14 @@ fn spend(
     row: (RowKey, Row),
     barrier: &Barrier,
 ) -> (Instant, Instant) {
-    let parts: Vec<Part<'_>> =
-        local_buckets.iter().map(|local_bucket| Part { local_bucket, amount: 700 }).collect();
-    let actual = vec![300; parts.len()];
+    let portions: Vec<Portion<'_>> =
+        local_buckets.iter().map(|local_bucket| Portion { local_bucket, amount: 700 }).collect();
+    let actual = vec![300; portions.len()];
     let rows: Vec<(RowKey, Row)> = vec![row; PAIRS as usize];
     barrier.wait();
     let start = Instant::now();
     for row in rows {
-        let hold = wallet.reserve(black_box(&parts), NOW).expect("there is plenty");
+        let hold = wallet.reserve(black_box(&portions), NOW).expect("there is plenty");
         hold.settle(black_box(&actual), row);
     }
     (start, Instant::now())
@@ -114,10 +114,10 @@ fn refusals() -> f64 {
     let wallet = Wallet::new(SessionId(1));
     let local_bucket = local_bucket(&wallet, 0, 0);
     fill(&wallet, &[vec![Arc::clone(&local_bucket)]], Verdict::Exhausted { until: Timestamp(u64::MAX / 2) });
-    let parts = [Part { local_bucket: &local_bucket, amount: 700 }];
+    let portions = [Portion { local_bucket: &local_bucket, amount: 700 }];
     let start = Instant::now();
     for _ in 0..PAIRS {
-        let refused = wallet.reserve(black_box(&parts), NOW).expect_err("nothing is left");
+        let refused = wallet.reserve(black_box(&portions), NOW).expect_err("nothing is left");
         assert!(!refused.reason.needs_lease(), "{refused:?}");
     }
     start.elapsed().as_secs_f64() * 1e9 / f64::from(PAIRS)
@@ -146,7 +146,7 @@ fn row(user: usize) -> (RowKey, Row) {
 /// Lets every local bucket ask once, and answers `verdict`.
 fn fill(wallet: &Arc<Wallet>, local_buckets: &[Vec<Arc<LocalBucket>>], verdict: Verdict) {
     for local_bucket in local_buckets.iter().flatten() {
-        let _ = wallet.enqueue(&[Part { local_bucket, amount: 1 }], NOW.plus(50), NOW);
+        let _ = wallet.enqueue(&[Portion { local_bucket, amount: 1 }], NOW.plus(50), NOW);
     }
     let batch = wallet.poll(NOW).expect("somebody waits");
     drop(wallet.handle(&answer(&batch, verdict), NOW));

@@ -50,17 +50,17 @@ impl Usage {
     /// Subtracts a usage that was added to this sum. `None` if `other` is larger in any field.
     pub(crate) fn minus(self, other: Self) -> Option<Self> {
         Some(Self {
-            input: subtract_part(self.input, other.input)?,
-            cached_input: subtract_part(self.cached_input, other.cached_input)?,
-            cache_creation_input: subtract_part(self.cache_creation_input, other.cache_creation_input)?,
-            output: subtract_part(self.output, other.output)?,
-            reasoning: subtract_part(self.reasoning, other.reasoning)?,
-            total: subtract_part(self.total, other.total)?,
+            input: subtract_sub_bucket(self.input, other.input)?,
+            cached_input: subtract_sub_bucket(self.cached_input, other.cached_input)?,
+            cache_creation_input: subtract_sub_bucket(self.cache_creation_input, other.cache_creation_input)?,
+            output: subtract_sub_bucket(self.output, other.output)?,
+            reasoning: subtract_sub_bucket(self.reasoning, other.reasoning)?,
+            total: subtract_sub_bucket(self.total, other.total)?,
         })
     }
 }
 
 /// Subtracts `part` from `sum`. A saturated sum stays saturated, because its true value is unknown.
-pub(crate) const fn subtract_part(sum: u64, part: u64) -> Option<u64> {
+pub(crate) const fn subtract_sub_bucket(sum: u64, part: u64) -> Option<u64> {
     if sum == u64::MAX { Some(sum) } else { sum.checked_sub(part) }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::journal::{
-    BootId, FundingSource, Intent, Opened, Part, Record, Spent, Writer, replay, settle_previous_session,
+    BootId, FundingSource, Intent, Opened, Portion, Record, Spent, Writer, replay, settle_previous_session,
 };
 use tollgate_ratelimit::quota_state::command::{Batch, Command, Item, Keep, LeaseId, SessionId, Target};
 use tollgate_ratelimit::quota_state::outcome::{LeaseRecord, UnfinishedSession};
@@ -85,14 +85,14 @@ fn command() -> Command {
 }
 
 fn records() -> Vec<Record<'static>> {
-    let part = Part { source: FundingSource::Lease(LEASE), spent: Spent { leased: 10, overrun: 1 } };
+    let part = Portion { source: FundingSource::Lease(LEASE), spent: Spent { leased: 10, overrun: 1 } };
     let parts = || Cow::Owned(vec![part.clone()]);
     let intent = Intent { key: key().into(), usage: Usage::default(), cost_nano_usd: 5, prices: 7 };
     vec![
         Record::Opened(Opened { session: SessionId(3), ..Opened::default() }),
-        Record::Reserved { hold: 1, parts: parts(), intent: Cow::Owned(intent.clone()) },
-        Record::Reserved { hold: 2, parts: parts(), intent: Cow::Owned(intent) },
-        Record::Settled { hold: 1, parts: parts(), key: None, row: Row::default() },
+        Record::Reserved { hold: 1, portions: parts(), intent: Cow::Owned(intent.clone()) },
+        Record::Reserved { hold: 2, portions: parts(), intent: Cow::Owned(intent) },
+        Record::Settled { hold: 1, portions: parts(), key: None, row: Row::default() },
         Record::Sent { sequence: 1, rows: Cow::Owned(vec![(key(), Row::default())]) },
         Record::Clean,
     ]

@@ -58,9 +58,9 @@ fn nothing_is_lost_between_take_settle_undo_and_withdraw() {
         assert!(balance.lease.withdrawn() + balance.lease.spent() <= 4);
         let settled = settler.join().unwrap().is_some();
         undoer.join().unwrap();
-        let parts = balance.lease.parts();
-        assert_eq!(parts.held(), Some(0));
-        let spent = parts.spent + balance.overrun();
+        let portions = balance.lease.counters();
+        assert_eq!(portions.held(), Some(0));
+        let spent = portions.spent + balance.overrun();
         assert_eq!(spent, if settled { 3 } else { 0 }, "withdrawn {withdrawn}");
     });
 }

@@ -54,28 +54,28 @@ impl Tables {
         }
 
         match row {
-            Some(Row::Fits | Row::WithValue) => self.misfits = 0,
-            Some(Row::Misfit) if self.misfits < MAX_MISFITS => self.misfits += 1,
-            Some(Row::Misfit | Row::End) => self.header = None,
-            Some(Row::Rule) | None => {}
+            Some(LineKind::Fits | LineKind::WithValue) => self.misfits = 0,
+            Some(LineKind::Misfit) if self.misfits < MAX_MISFITS => self.misfits += 1,
+            Some(LineKind::Misfit | LineKind::End) => self.header = None,
+            Some(LineKind::Rule) | None => {}
         }
     }
 
     /// Returns `line` as a header if it starts a new table. `row` is what it would be in the current table, if any.
-    fn new_header(&self, line: &str, row: Option<Row>) -> Option<Header> {
-        if row == Some(Row::WithValue) {
+    fn new_header(&self, line: &str, row: Option<LineKind>) -> Option<Header> {
+        if row == Some(LineKind::WithValue) {
             return None;
         }
         // What seemed to be the current header may have been a sentence before the real one.
         let header = Header::read(line)?;
-        let is_ordinary_row = row == Some(Row::Fits) && self.misfits == 0 && header.delimiter != ALIGNED;
+        let is_ordinary_row = row == Some(LineKind::Fits) && self.misfits == 0 && header.delimiter != ALIGNED;
         if is_ordinary_row { None } else { Some(header) }
     }
 }
 
 /// What a line below a header is.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Row {
+enum LineKind {
     /// A labelled cell has a finding.
     WithValue,
     /// It has the right number of cells, but no finding.
@@ -111,13 +111,13 @@ impl Header {
         labels.iter().any(Option::is_some).then_some(Self { labels, delimiter, has_line_numbers })
     }
 
-    fn read_row(&self, line: &str, mut scan: impl FnMut(&str, Range<usize>) -> bool) -> Row {
+    fn read_row(&self, line: &str, mut scan: impl FnMut(&str, Range<usize>) -> bool) -> LineKind {
         let content = if self.has_line_numbers { line_numbers::strip(line) } else { line };
         if content.trim().is_empty() {
-            return Row::End;
+            return LineKind::End;
         }
         if content.bytes().all(|byte| b"-=+|: ".contains(&byte)) {
-            return Row::Rule;
+            return LineKind::Rule;
         }
 
         let cells = cells(content, self.delimiter);
@@ -127,7 +127,7 @@ impl Header {
         let is_list = self.labels.len() == 1;
         let is_assignment = is_list && content.trim_end_matches('=').contains('=');
         if cells.len() != self.labels.len() || is_assignment {
-            return if is_list { Row::End } else { Row::Misfit };
+            return if is_list { LineKind::End } else { LineKind::Misfit };
         }
 
         let offset = line.len() - content.len();
@@ -138,9 +138,9 @@ impl Header {
             }
         }
         match (has_value, is_list) {
-            (true, _) => Row::WithValue,
-            (false, true) => Row::End,
-            (false, false) => Row::Fits,
+            (true, _) => LineKind::WithValue,
+            (false, true) => LineKind::End,
+            (false, false) => LineKind::Fits,
         }
     }
 }

@@ -16,12 +16,12 @@ mod foreign;
 mod hints;
 mod image_history;
 mod output_cap;
-mod parts;
 mod prepare;
 mod refusal;
 mod reply;
 mod stop_sequences;
 mod stream_writer;
+mod subrequests;
 mod translation;
 mod turn_order;
 mod unquote;
@@ -35,7 +35,6 @@ pub use additions::Additions;
 pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
 pub use hints::hints_in;
-pub use parts::{join, parts};
 pub use prepare::{
     ApiSupport, Target, UpstreamRequest, belongs_to, can_be_gathered, enforced_client_cap, prepare,
     without_betas,
@@ -43,6 +42,7 @@ pub use prepare::{
 pub use refusal::{effective_status, exceeds_context, is_cap_too_large};
 pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats, whole_response_stats};
 pub use stream_writer::StreamWriter;
+pub use subrequests::{join, subrequests};
 pub use warmup::empty_response;
 pub use wire_choice::needs_translation;
 
@@ -80,8 +80,6 @@ mod own_test;
 #[cfg(test)]
 mod pairs_test;
 #[cfg(test)]
-mod parts_test;
-#[cfg(test)]
 mod prepare_test;
 #[cfg(test)]
 mod prompt_cache_test;
@@ -91,6 +89,8 @@ mod responses_test;
 mod search_test;
 #[cfg(test)]
 mod streams_test;
+#[cfg(test)]
+mod subrequests_test;
 #[cfg(test)]
 mod tool_history_test;
 #[cfg(test)]

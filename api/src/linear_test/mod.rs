@@ -138,7 +138,7 @@ impl Meter {
             });
             // Each part repeats the settings, up to 2 MiB in total.
             self.measure("parts", self.charged_bytes + (2 << 20), |body| {
-                exchange::parts(endpoint, body, &target)
+                exchange::subrequests(endpoint, body, &target)
             });
         }
     }

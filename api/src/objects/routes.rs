@@ -57,14 +57,14 @@ pub enum Segment {
 
 /// A path pattern, and the action of each method that it allows. In a pattern, `$` is an object's ID, `*` is any
 /// segment and `%` is a model. Google's `:verb` counts as a segment.
-type Row = (&'static str, &'static [(Method, Action)]);
+type PathActions = (&'static str, &'static [(Method, Action)]);
 
 const GET: Method = Method::GET;
 const POST: Method = Method::POST;
 const DELETE: Method = Method::DELETE;
 
 #[rustfmt::skip]
-static OPENAI: [Row; 27] = [
+static OPENAI: [PathActions; 27] = [
     ("batches",                                &[(GET, Action::List(100)), (POST, Action::CreateBatch)]),
     ("batches/$",                              &[(GET, Action::Batch)]),
     ("batches/$/cancel",                       &[(POST, Action::Batch)]),
@@ -95,7 +95,7 @@ static OPENAI: [Row; 27] = [
 ];
 
 #[rustfmt::skip]
-static ANTHROPIC: [Row; 7] = [
+static ANTHROPIC: [PathActions; 7] = [
     ("messages/batches",           &[(GET, Action::List(1_000)), (POST, Action::CreateBatch)]),
     ("messages/batches/$",         &[(GET, Action::Batch), (DELETE, Action::Batch)]),
     ("messages/batches/$/cancel",  &[(POST, Action::Batch)]),
@@ -106,7 +106,7 @@ static ANTHROPIC: [Row; 7] = [
 ];
 
 #[rustfmt::skip]
-static GEMINI: [Row; 12] = [
+static GEMINI: [PathActions; 12] = [
     ("models/%/:batchGenerateContent", &[(POST, Action::CreateBatch)]),
     ("batches",          &[(GET, Action::List(100))]),
     ("batches/$",        &[(GET, Action::Batch), (DELETE, Action::Batch)]),
@@ -156,7 +156,7 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
     Some(Ok(Route { dialect, action: *action, collection, segments }))
 }
 
-/// Whether the segments of a path match the pattern of a [`Row`].
+/// Whether the segments of a path match the pattern of a [`PathActions`].
 fn matches_pattern(pattern: &str, segments: &[&str]) -> bool {
     if pattern.split('/').count() != segments.len() {
         return false;

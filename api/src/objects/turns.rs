@@ -1,8 +1,8 @@
 //! Supports `previous_response_id` for providers that store no responses.
 //!
-//! A *turn* is one request of the Responses API with its response. The node that serves a turn stores it, and gives the
-//! response an ID that names that node. When a later request continues the turn, the stored items are put in front of
-//! its input. This module has the IDs and the edits of the bodies, but not the storage.
+//! The node that serves a turn stores it, and gives the response an ID that names that node. When a later request
+//! continues the turn, the stored items are put in front of its input. This module has the IDs and the edits of the
+//! bodies, but not the storage.
 
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 //! Loads listener TLS certificates and resolves references to Secrets.
 //!
-//! A `String` error describes what was expected, such as ProblemKind::WrongKind.expecting("a Secret of the core group"). The caller reports it as a
-//! problem of the field that holds the reference.
+//! A `String` error describes what was expected, such as ProblemKind::WrongKind.expecting("a Secret of the core
+//! group"). The caller reports it as a problem of the field that holds the reference.
 
 use std::sync::Arc;
 

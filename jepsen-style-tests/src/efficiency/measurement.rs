@@ -117,7 +117,8 @@ impl Measurement {
         // names only the first bucket that lacked a lease, so the later ones are suspects too, and the one with the
         // least left takes the blame.
         let keys = BucketKey::of_request(arrival.arrived_ms / WINDOW_MS, arrival.request.user);
-        let suspects = if has_timed_out { &keys[refused.part..] } else { &keys[refused.part..=refused.part] };
+        let suspects =
+            if has_timed_out { &keys[refused.portion..] } else { &keys[refused.portion..=refused.portion] };
         let emptiest = suspects.iter().copied().min_by_key(|key| self.free(*key));
         let culprit = emptiest.expect("the reported part is a suspect");
         self.bucket(culprit).refuse(arrival.request.max_tokens, refusal);

@@ -6,8 +6,7 @@
 //!    ◀── response, or none ◀─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! A *batch* is a node's message to the quota state, with its lease requests and its spend. The network may deliver a
-//! batch at any time and repeatedly. A batch that is never delivered is lost.
+//! The network may deliver a batch at any time and repeatedly. A batch that is never delivered is lost.
 //!
 //! Two things need no steps of their own. Recalls are covered because a node may return part of a lease at any time. A
 //! log entry with many batches is covered because it is equivalent to many entries with the same timestamp.

@@ -1,7 +1,6 @@
 //! A minimal model of a node, for the model check.
 //!
-//! A node sends numbered *batches* to the quota state. Each *item* of a batch requests or updates one lease, and its
-//! *rows* record the usage of finished requests. The node follows three rules of the real wallet:
+//! The node follows three rules of the real wallet:
 //!
 //! - It keeps the highest grant that it has seen for a lease.
 //! - It stops spending an amount before it reports that amount as returned.

@@ -1,8 +1,7 @@
 //! The scopes of the model check. A scope bounds the cluster and what may happen in it, so that a search can visit
 //! every reachable state. Each scope stresses a different behavior.
 //!
-//! A *batch* is a node's message to the quota state, with its lease requests and its spend. Amounts are tokens of a
-//! single budget with a per-minute limit.
+//! Amounts are tokens of a single budget with a per-minute limit.
 
 use tollgate_ratelimit::unit::Amount;
 

@@ -1,8 +1,7 @@
 //! The state of the model: the quota state, the nodes, the batches in the network, and the actual spend.
 //!
-//! A *batch* is a node's numbered message to the quota state, with its lease requests and its usage. A *run* is the
-//! life of a node's process, and has one session. In all methods, `at` is the time on the leader's clock, and `fault`
-//! is a deliberate bug that the check must find, or `None` in a normal search.
+//! A *run* is the life of a node's process, and has one session. In all methods, `at` is the time on the leader's
+//! clock, and `fault` is a deliberate bug that the check must find, or `None` in a normal search.
 
 use serde::Serialize;
 use tollgate_ratelimit::fault::PlantedFault;

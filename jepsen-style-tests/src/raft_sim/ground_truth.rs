@@ -1,6 +1,4 @@
 //! The ground truth: what clients spent, reported and edited. The replicated state is checked against it.
-//!
-//! Clients report their usage to the quota state in *batches*. A batch has *rows*, which count requests and tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 

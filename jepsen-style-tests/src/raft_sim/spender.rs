@@ -2,8 +2,7 @@
 //! reports its usage. It opens a node session and sends one batch at a time. If a batch gets no response, the client
 //! resends it unchanged. Occasionally it also resends a batch that did get a response, to check idempotence.
 //!
-//! A *batch* is a numbered message to the quota state. It has one *item* per budget, which requests or updates a lease,
-//! and a *row* with the usage since the last batch. The async methods return `None` once the run has found a violation.
+//! The async methods return `None` once the run has found a violation.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The plan of one run of the region simulator: the cluster, its single budget, the traffic and the faults. A plan is
 //! either drawn from a seed (`Plan::new`) or adapted from `Plan::healthy`.
 //!
-//! Every request costs one unit of the budget. A *group* is a regional group.
+//! Every request costs one unit of the budget.
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::overrides::{BucketLimit, Definition, Overrides};

@@ -1,8 +1,8 @@
 //! Checks the properties of the region simulator, which rely on its steady traffic to one bucket. No admission may
 //! exceed the limit, no request may be refused while the budget has room, and lost nodes may strand only a little.
 //!
-//! Every request costs one unit, so all amounts here are numbers of requests. A *group* is a regional group. An amount
-//! is *stranded* if nobody can spend it, because a lost node or group still holds it or has forfeited it.
+//! Every request costs one unit, so all amounts here are numbers of requests. An amount is *stranded* if nobody can
+//! spend it, because a lost node or group still holds it or has forfeited it.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,8 @@
 //! Runs the gateway's real capacity queue in a simulated node, and connects it to the wallet and to the other nodes.
 //!
 //! A Capacity describes a provider's rate and concurrency limits, which are enforced as budgets. A request waits in its
-//! node's queue until the queue has *drawn* enough from those budgets through the wallet: requests, tokens, and a
-//! *slot*, which is one unit of the concurrency limit. The request then goes to the simulated `provider`. As in the
-//! gateway, draws are not journaled.
+//! node's queue until the queue has *drawn* enough from those budgets through the wallet: requests, tokens, and a slot.
+//! The request then goes to the simulated `provider`. As in the gateway, draws are not journaled.
 //!
 //! An *account* is a node's wallet and journal for one Raft log, and `account` is its index in `World::accounts`.
 
@@ -17,7 +16,7 @@ use tollgate_ratelimit::capacity::{
 };
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::{
-    Enqueued, LocalBucket, Part, RefusalReason, Refused, Terms, WalletReservation,
+    Enqueued, LocalBucket, Portion, RefusalReason, Refused, Terms, WalletReservation,
 };
 
 use super::World;
@@ -72,7 +71,7 @@ pub(super) struct CapacityQueue {
 }
 
 /// What a request holds while it runs.
-pub(super) struct Turn {
+pub(super) struct Clearance {
     pub(super) admission: Admission,
     /// Dropping this frees the slot.
     _slot: Option<WalletReservation>,
@@ -93,7 +92,7 @@ struct Decisions {
     /// What to request from the wallet.
     draws: Vec<Supplied>,
     /// The requests to send to the provider.
-    admitted: Vec<(ProviderCall, Turn)>,
+    admitted: Vec<(ProviderCall, Clearance)>,
     /// The requests that the queue has dismissed, or whose clients have left.
     refused: Vec<ProviderCall>,
 }
@@ -123,9 +122,9 @@ impl CapacityQueue {
         for event in self.queue.poll(supply, now) {
             match event {
                 QueueEvent::Admit(ticket, admission) => {
-                    let turn = Turn { admission, _slot: self.slots.pop() };
+                    let clearance = Clearance { admission, _slot: self.slots.pop() };
                     if let Some(call) = self.waiting.remove(&ticket) {
-                        decisions.admitted.push((call, turn));
+                        decisions.admitted.push((call, clearance));
                     }
                 }
                 QueueEvent::Dismiss(ticket, _) => decisions.refused.extend(self.waiting.remove(&ticket)),
@@ -217,8 +216,8 @@ impl World {
         for supplied in draws {
             self.draw(account, supplied);
         }
-        for (call, turn) in admitted {
-            self.call_provider(call, Some(turn));
+        for (call, clearance) in admitted {
+            self.call_provider(call, Some(clearance));
         }
         self.observations.extend(refused.into_iter().map(Observation::NoCapacity));
     }
@@ -246,7 +245,7 @@ impl World {
             Supplied::Slot => (self.capacity_bucket(account, Source::Slots, ""), 1),
         };
 
-        match wallet.enqueue(&[Part { local_bucket: &local_bucket, amount }], deadline, now) {
+        match wallet.enqueue(&[Portion { local_bucket: &local_bucket, amount }], deadline, now) {
             Enqueued::Ready(result) => self.end_draw(account, supplied, result),
             Enqueued::Pending(ticket) => {
                 self.accounts[account].waiters.insert(ticket, Waiter::Capacity(supplied));
@@ -302,10 +301,10 @@ impl World {
 
     /// Spends a granted draw of requests or tokens, and records it in the ground truth.
     fn spend_draw(&mut self, log: LogId, reservation: WalletReservation) {
-        // Without actual costs, each part is spent in full. The queue now owns the amount.
-        for part in reservation.spend(&[]).parts() {
-            if let Some(id) = part.lease {
-                let spent = Spent { leased: part.paid.leased, ..Spent::default() };
+        // Without actual costs, each portion is spent in full. The queue now owns the amount.
+        for portion in reservation.spend(&[]).portions() {
+            if let Some(id) = portion.lease {
+                let spent = Spent { leased: portion.paid.leased, ..Spent::default() };
                 self.truth.spend(&SpendSource::Lease(Lease { log, id }), spent);
             }
         }
@@ -315,7 +314,11 @@ impl World {
     pub(super) fn cancel_draws(&mut self, account: usize) {
         for waiter in std::mem::take(&mut self.accounts[account].waiters).into_values() {
             if let Waiter::Capacity(supplied) = waiter {
-                self.end_draw(account, supplied, Err(Refused { part: 0, reason: RefusalReason::Draining }));
+                self.end_draw(
+                    account,
+                    supplied,
+                    Err(Refused { portion: 0, reason: RefusalReason::Draining }),
+                );
             }
         }
     }

@@ -2,9 +2,8 @@
 //! request. Spend belongs to the window of the lease that paid for it, whichever quota state granted that lease. The
 //! properties compare the quota states with these records.
 //!
-//! A *session* is a node's session with one quota state, unless it is called an agent session. A *journal offset*
-//! counts the bytes that a session has written, so a record is lost if its offset is above the bytes that survive.
-//! `Spent` describes the kinds of spend, such as `unknown` and `unproven`.
+//! A *journal offset* counts the bytes that a session has written, so a record is lost if its offset is above the bytes
+//! that survive. `Spent` describes the kinds of spend, such as `unknown` and `unproven`.
 //!
 //! Some budgets let a node spend before it has a lease. The window of that spend is not known yet, so it waits in
 //! `unleased`. It moves to `spent` when the session gets its first lease of the bucket, or to `unattributed` if the
@@ -320,8 +319,8 @@ impl GroundTruth {
         !self.fenced.is_empty() && matches!(self.budgets[&budget].window, Window::Rolling(_))
     }
 
-    /// What the holders of forfeited shares of `budget` spent from refills that they never reported. Call this after all
-    /// sessions are closed, when every lease that its holder did not close has been forfeited.
+    /// What the holders of forfeited shares of `budget` spent from refills that they never reported. Call this after
+    /// all sessions are closed, when every lease that its holder did not close has been forfeited.
     pub(crate) fn unreported_refills(&self, budget: BudgetId) -> Amount {
         let shares = self
             .rolling_leases

@@ -164,7 +164,7 @@ impl World {
                 self.apply_now(GLOBAL, &RegionCommand::ListSessions { group: id, by, sessions }.into())?;
                 // `source: None` means that the rows come from the group's log, and they all go into part 0. The
                 // command is applied twice: the second copy is a retry, which must change nothing.
-                let recover = RegionCommand::RecoverRows { group: id, source: None, part: 0, rows }.into();
+                let recover = RegionCommand::RecoverRows { group: id, source: None, chunk: 0, rows }.into();
                 self.apply_now(GLOBAL, &recover)?;
                 self.apply_now(GLOBAL, &recover)?;
             }

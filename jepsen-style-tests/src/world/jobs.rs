@@ -24,17 +24,17 @@ const RECEIPT_MS: u64 = 3_600_000;
 impl World {
     /// Submits the commands that reserve the max cost of a job in all of its user's budgets.
     pub(super) fn start_job(&mut self, job: Job) {
-        let mut parts = Vec::new();
+        let mut portions = Vec::new();
         for budget in self.budget_terms() {
             let bucket = self.bucket_of(budget.index, budget.id, job.user);
-            parts.push((bucket, amount(&budget.terms.unit, job.max_tokens)));
+            portions.push((bucket, amount(&budget.terms.unit, job.max_tokens)));
         }
 
         // The number of events scheduled so far is unique, because each job schedules more.
         let id = JobId(u128::from(self.events.pushed()).to_le_bytes());
         self.truth.jobs.insert(id, CreatedJob { job, ends_at_ms: None });
         // `task` tells a real node how to finish the job. The quota state does not read it.
-        let command = Command::Job(Box::new(JobCommand::Reserve { id, parts, task: String::new() }));
+        let command = Command::Job(Box::new(JobCommand::Reserve { id, portions, task: String::new() }));
         for delay_ms in PROPOSALS_MS {
             self.submit_later(delay_ms, command.clone());
         }
@@ -51,14 +51,14 @@ impl World {
         let job = created.job;
         created.ends_at_ms = Some(self.now_ms + job.duration_ms);
 
-        for part in &self.logs[&GLOBAL].quota_state.jobs().open[id].parts {
-            let budget = &self.truth.budgets[&part.bucket.budget];
+        for portion in &self.logs[&GLOBAL].quota_state.jobs().open[id].portions {
+            let budget = &self.truth.budgets[&portion.bucket.budget];
             let leased = amount(&budget.unit, job.actual);
             // At settlement, a rolling bucket may have refilled already, and then gets no refund of the unused part.
             // `unjournaled` records that part as an amount that the quota state may or may not count.
             let unjournaled =
-                if matches!(budget.window, Window::Rolling(_)) { part.amount - leased } else { 0 };
-            let bucket = Bucket { name: part.bucket.clone(), start: part.start };
+                if matches!(budget.window, Window::Rolling(_)) { portion.amount - leased } else { 0 };
+            let bucket = Bucket { name: portion.bucket.clone(), start: portion.start };
             let spent = self.truth.spent.entry(bucket.clone()).or_default();
             spent.add(Spent { leased, unjournaled, ..Spent::default() });
             self.truth.touched.push(bucket);
@@ -78,7 +78,8 @@ impl World {
             if ends_at_ms.is_none_or(|at_ms| at_ms > self.now_ms) {
                 continue;
             }
-            let units = reserved.parts.iter().map(|part| &self.truth.budgets[&part.bucket.budget].unit);
+            let units =
+                reserved.portions.iter().map(|portion| &self.truth.budgets[&portion.bucket.budget].unit);
             settlements.push(JobCommand::Settle {
                 id: *id,
                 actual: units.map(|unit| amount(unit, job.actual)).collect(),

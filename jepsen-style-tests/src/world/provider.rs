@@ -12,7 +12,7 @@ use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::capacity::{Counting, Ending, Meter, RateLimitStatus, Settings, Source, Throttle};
 
 use super::World;
-use super::capacity::{ProviderCall, Turn};
+use super::capacity::{Clearance, ProviderCall};
 use super::event::{Event, ProcessEvent};
 use super::observation::Observation;
 
@@ -44,7 +44,7 @@ pub struct Provider {
 pub(super) struct ProviderResponse {
     call: ProviderCall,
     /// The request's admission by the capacity queue, which ends with this response.
-    turn: Turn,
+    clearance: Clearance,
     sent_ms: u64,
     /// The reason for a 429. `None` if the request was served.
     refused: Option<Refused>,
@@ -106,24 +106,29 @@ impl World {
         }
     }
 
-    /// Sends a request to the provider. `turn` is its admission by a capacity queue, and is `None` if the gateway has
-    /// no Capacity. Then no queue waits for the response, and a 429 is final.
-    pub(super) fn call_provider(&mut self, call: ProviderCall, turn: Option<Turn>) {
+    /// Sends a request to the provider. `clearance` is its admission by a capacity queue, and is `None` if the gateway
+    /// has no Capacity. Then no queue waits for the response, and a 429 is final.
+    pub(super) fn call_provider(&mut self, call: ProviderCall, clearance: Option<Clearance>) {
         let Some(provider) = &mut self.provider else { return };
         // `Ok` has the tokens that the provider counted.
         let result = provider.limiter.arrive(call.request.demand, self.now_ms);
         let duration_ms = if result.is_ok() { call.request.demand.duration_ms } else { REFUSAL_MS };
         self.observations.push(Observation::ReachedProvider { call, tokens: result.ok(), duration_ms });
 
-        let Some(turn) = turn else {
+        let Some(clearance) = clearance else {
             if result.is_err() {
                 self.observations.push(Observation::NoCapacity(call));
             }
             return;
         };
         let headers = provider.limiter.standings();
-        let response =
-            Box::new(ProviderResponse { call, turn, sent_ms: self.now_ms, refused: result.err(), headers });
+        let response = Box::new(ProviderResponse {
+            call,
+            clearance,
+            sent_ms: self.now_ms,
+            refused: result.err(),
+            headers,
+        });
         let event = Event::Process(self.process(call.request.node), ProcessEvent::ProviderResponse(response));
         // A client that leaves ends the request.
         let leaves_at_ms = call.leaves_at_ms().max(self.now_ms);
@@ -133,7 +138,7 @@ impl World {
     /// Gives the node's capacity queue a response's rate limit headers, and tells it how the request ended. After a
     /// 429, the request is queued again, up to `MAX_RETRIES` times.
     pub(super) fn end_provider_call(&mut self, response: ProviderResponse) {
-        let ProviderResponse { mut call, turn, sent_ms, refused, headers } = response;
+        let ProviderResponse { mut call, clearance, sent_ms, refused, headers } = response;
         let now = self.clock(call.request.node);
         let Some(config) = &self.config.capacity else { return };
         let Some(capacity) = &mut self.nodes[call.request.node].capacity else { return };
@@ -141,7 +146,7 @@ impl World {
 
         let has_client_left = self.now_ms >= call.leaves_at_ms();
         if has_client_left {
-            queue.finish(turn.admission, Ending::Unknown, now);
+            queue.finish(clearance.admission, Ending::Unknown, now);
             // If the request had to wait, the queue learns from this how long its client is willing to wait.
             let queued_ms = sent_ms.saturating_sub(call.arrived_ms);
             if queued_ms > 0 {
@@ -154,23 +159,23 @@ impl World {
             let Some(Standing { limit, remaining, reset_ms }) = header else { continue };
             let reset_ms = Some(reset_ms.next_multiple_of(1_000)); // Azure states whole seconds.
             let status = RateLimitStatus::new(config.counting, meter, (limit, remaining), reset_ms);
-            queue.record_status(&turn.admission, meter, status, now);
+            queue.record_status(&clearance.admission, meter, status, now);
         }
 
         let Some(refused) = refused else {
             let Demand { input, output, .. } = call.request.demand;
-            queue.finish(turn.admission, Ending::Used(Usage { input, output, ..Usage::default() }), now);
+            queue.finish(clearance.admission, Ending::Used(Usage { input, output, ..Usage::default() }), now);
             return;
         };
         // The response is a 429. If the request can never fit into the provider's limit, a retry would be useless.
-        if matches!(refused, Refused::TooLarge(_)) || queue.is_too_large(&turn.admission) {
-            queue.finish(turn.admission, Ending::NotSent, now);
+        if matches!(refused, Refused::TooLarge(_)) || queue.is_too_large(&clearance.admission) {
+            queue.finish(clearance.admission, Ending::NotSent, now);
             self.observations.push(Observation::NoCapacity(call));
             return;
         }
 
         let throttle = config.throttle(refused, headers);
-        queue.finish_throttled(turn.admission, throttle, now);
+        queue.finish_throttled(clearance.admission, throttle, now);
         if call.retries < MAX_RETRIES {
             call.retries += 1;
             self.enqueue_call(call, throttle.delay_ms());

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::journal::{
-    FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
+    FundingSource, Intent, Portion as JournalPortion, Record, Spent as JournalSpent,
 };
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{
-    Enqueued, LocalBucket, Part, RefusalReason, Refused, ReservedPart, Wallet, WalletReservation,
+    Enqueued, LocalBucket, Portion, RefusalReason, Refused, ReservedPortion, Wallet, WalletReservation,
 };
 
 use super::World;
@@ -32,7 +32,7 @@ use super::streams::ResponseStream;
 /// The pause before a refused request retries.
 const RETRY_PAUSE_MS: u64 = 100;
 
-/// One budget's part in paying for a request.
+/// What one budget pays for a request.
 #[derive(Debug)]
 pub(super) struct Payer {
     pub(super) local_bucket: Arc<LocalBucket>,
@@ -80,20 +80,20 @@ impl World {
         let now = self.clock(request.node);
         let payers = self.payers(&request, &wallet);
         let initial_tokens = self.initial_tokens(&request);
-        let parts: Vec<Part<'_>> = payers
+        let portions: Vec<Portion<'_>> = payers
             .iter()
-            .map(|payer| Part {
+            .map(|payer| Portion {
                 local_bucket: &payer.local_bucket,
                 amount: amount(&payer.unit, initial_tokens),
             })
             .collect();
 
         // Try the leases that the wallet has. If it lacks one, the request waits in the wallet's queue.
-        let enqueued = match wallet.reserve(&parts, now) {
+        let enqueued = match wallet.reserve(&portions, now) {
             Err(refused) if refused.reason.needs_lease() => {
                 self.stats.waited += 1;
                 let timeout_ms = request.timeout_ms.min(self.time_left_ms(&arrival));
-                wallet.enqueue(&parts, now.plus(timeout_ms), now)
+                wallet.enqueue(&portions, now.plus(timeout_ms), now)
             }
             decided @ (Ok(_) | Err(_)) => Enqueued::Ready(decided),
         };
@@ -104,7 +104,7 @@ impl World {
             Enqueued::Pending(ticket) => {
                 // The efficiency scenario counts the waits for its last budget, the organisation's.
                 let lacks_last_budget =
-                    parts.last().is_some_and(|last| last.local_bucket.avail(now) < last.amount);
+                    portions.last().is_some_and(|last| last.local_bucket.avail(now) < last.amount);
                 self.observations.push(Observation::Queued { lacks_last_budget });
                 arrival.has_waited = true;
                 let waiting = Waiting { arrival, payers, initial_tokens };
@@ -224,7 +224,7 @@ impl World {
 
     /// The window of the first lease that pays for a reservation.
     fn first_window(&self, session: Session, reservation: &WalletReservation) -> Option<Span> {
-        let id = reservation.reserved_parts().find_map(|part| part.lease)?;
+        let id = reservation.reserved_portions().find_map(|portion| portion.lease)?;
         Some(self.truth.leases.get(&Lease { log: session.log, id })?.window)
     }
 
@@ -240,11 +240,12 @@ impl World {
             // The version of the price list. The simulator has only one.
             prices: 1,
         };
-        let parts = running.reservation.reserved_parts().map(|part| journal_part(&part, &running.payers));
+        let portions =
+            running.reservation.reserved_portions().map(|portion| journal_portion(&portion, &running.payers));
         let record = Record::Reserved {
             // The journal calls a reservation a hold.
             hold: running.reservation.id(),
-            parts: parts.collect(),
+            portions: portions.collect(),
             intent: Cow::Owned(intent),
         };
         self.accounts[account].disk.append(&record)
@@ -269,8 +270,8 @@ impl World {
                 self.schedule_in_account(account, halfway_ms, AccountEvent::Extend(number));
             }
             Behavior::Prepays => {
-                for (part, payer) in running.payers.iter().enumerate() {
-                    running.reservation.prepay(part, amount(&payer.unit, request.actual));
+                for (portion, payer) in running.payers.iter().enumerate() {
+                    running.reservation.prepay(portion, amount(&payer.unit, request.actual));
                 }
             }
             Behavior::Settles | Behavior::HoldsSlot | Behavior::Aborts | Behavior::Overruns(_) => {}
@@ -289,7 +290,7 @@ impl World {
         let Some(running) = self.accounts[account].running.get_mut(&number) else { return };
         let to = running.request.max_tokens;
         let more = running.shortfall(to);
-        let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
+        let before: Vec<ReservedPortion> = running.reservation.reserved_portions().collect();
         if running.reservation.extend(&more, now).is_err() {
             running.request.actual = running.request.actual.min(running.reserved);
             return;
@@ -297,21 +298,21 @@ impl World {
         self.journal_extension(account, number, &before, to);
     }
 
-    /// Journals the extension of a reservation to `to` tokens. `before` has the reservation's parts before it grew.
+    /// Journals the extension of a reservation to `to` tokens. `before` has the reservation's portions before it grew.
     pub(super) fn journal_extension(
         &mut self,
         account: usize,
         number: u64,
-        before: &[ReservedPart],
+        before: &[ReservedPortion],
         to: u64,
     ) {
         let own = &mut self.accounts[account];
         let Some(running) = own.running.get_mut(&number) else { return };
         let tokens = to - running.reserved;
-        let added = difference(before, running.reservation.reserved_parts());
+        let added = difference(before, running.reservation.reserved_portions());
         let record = Record::Extended {
             hold: running.reservation.id(),
-            parts: added.iter().map(|part| journal_part(part, &running.payers)).collect(),
+            portions: added.iter().map(|portion| journal_portion(portion, &running.payers)).collect(),
             usage: usage_between(running.reserved, to),
             cost_nano_usd: tokens * PRICE,
         };
@@ -323,9 +324,9 @@ impl World {
 
 impl Running {
     /// Pairs each payer's local bucket with its entry in `amounts`.
-    pub(super) fn parts(&self, amounts: &[Amount]) -> Vec<Part<'_>> {
+    pub(super) fn portions(&self, amounts: &[Amount]) -> Vec<Portion<'_>> {
         let pairs = self.payers.iter().zip(amounts);
-        pairs.map(|(payer, &amount)| Part { local_bucket: &payer.local_bucket, amount }).collect()
+        pairs.map(|(payer, &amount)| Portion { local_bucket: &payer.local_bucket, amount }).collect()
     }
 
     /// The additional amount that each payer needs to cover `to` tokens.
@@ -334,31 +335,36 @@ impl Running {
     }
 }
 
-/// Converts one part of a reservation to its form in the journal. `allowance` is the amount that a bounded or shadow
+/// Converts one portion of a reservation to its form in the journal. `allowance` is the amount that a bounded or shadow
 /// budget lets a node reserve without a lease. The journal calls it `overrun`.
-fn journal_part(reserved: &ReservedPart, payers: &[Payer]) -> JournalPart {
+fn journal_portion(reserved: &ReservedPortion, payers: &[Payer]) -> JournalPortion {
     let source = match reserved.lease {
         Some(lease) => FundingSource::Lease(lease),
-        None => FundingSource::Bucket(payers[reserved.part].local_bucket.name().clone()),
+        None => FundingSource::Bucket(payers[reserved.portion].local_bucket.name().clone()),
     };
-    JournalPart { source, spent: JournalSpent { leased: reserved.leased, overrun: reserved.allowance } }
+    JournalPortion { source, spent: JournalSpent { leased: reserved.leased, overrun: reserved.allowance } }
 }
 
-/// What pays for one part of a reservation that `session` holds.
-pub(super) fn source_of(reserved: &ReservedPart, session: Session, payers: &[Payer]) -> SpendSource {
+/// What pays for one portion of a reservation that `session` holds.
+pub(super) fn source_of(reserved: &ReservedPortion, session: Session, payers: &[Payer]) -> SpendSource {
     match reserved.lease {
         Some(id) => SpendSource::Lease(Lease { log: session.log, id }),
-        None => SpendSource::Unleased(session, payers[reserved.part].local_bucket.name().clone()),
+        None => SpendSource::Unleased(session, payers[reserved.portion].local_bucket.name().clone()),
     }
 }
 
-/// The amounts that were added to a reservation. Existing parts only grow, and new parts are appended.
-fn difference(before: &[ReservedPart], after: impl Iterator<Item = ReservedPart>) -> Vec<ReservedPart> {
+/// The amounts that were added to a reservation. Existing portions only grow, and new portions are appended.
+fn difference(
+    before: &[ReservedPortion],
+    after: impl Iterator<Item = ReservedPortion>,
+) -> Vec<ReservedPortion> {
     let added = after.enumerate().map(|(index, now)| match before.get(index) {
-        Some(was) => {
-            ReservedPart { leased: now.leased - was.leased, allowance: now.allowance - was.allowance, ..now }
-        }
+        Some(was) => ReservedPortion {
+            leased: now.leased - was.leased,
+            allowance: now.allowance - was.allowance,
+            ..now
+        },
         None => now,
     });
-    added.filter(|part| part.leased + part.allowance > 0).collect()
+    added.filter(|portion| portion.leased + portion.allowance > 0).collect()
 }

@@ -6,7 +6,7 @@
 //! record ends. If a journal keeps fewer bytes than that, the record is lost.
 
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::ReservedPart;
+use tollgate_ratelimit::wallet::ReservedPortion;
 
 use super::action::StreamProfile;
 use super::spend::{Session, SpendSource, Spent};
@@ -97,7 +97,7 @@ impl SentRequest {
     pub(super) fn record_difference(
         &mut self,
         source: SpendSource,
-        reserved: ReservedPart,
+        reserved: ReservedPortion,
         leased: Amount,
         overrun: Amount,
     ) {

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::journal::{FundingSource, Part as JournalPart, Record, Spent as JournalSpent};
+use tollgate_ratelimit::journal::{FundingSource, Portion as JournalPortion, Record, Spent as JournalSpent};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{PaidPart, PendingSettlement, ReservedPart};
+use tollgate_ratelimit::wallet::{PaidPortion, PendingSettlement, ReservedPortion};
 
 use super::World;
 use super::action::Behavior;
@@ -57,9 +57,11 @@ impl World {
         sent.expected = ExpectedRecord::Nothing;
         // The wallet is done with the request, at a cost of 0.
         sent.is_spent = true;
-        for part in running.reservation.reserved_parts() {
-            sent.unspent
-                .push((source_of(&part, sent.session, &running.payers), part.leased + part.allowance));
+        for portion in running.reservation.reserved_portions() {
+            sent.unspent.push((
+                source_of(&portion, sent.session, &running.payers),
+                portion.leased + portion.allowance,
+            ));
         }
         running.reservation.release();
     }
@@ -85,10 +87,10 @@ impl World {
             payers.iter().map(|payer| amount(&payer.unit, tokens)).collect()
         };
 
-        let reserved_parts: Vec<ReservedPart> = reservation.reserved_parts().collect();
+        let reserved_portions: Vec<ReservedPortion> = reservation.reserved_portions().collect();
         let spending = reservation.spend(&costs);
         let session = self.truth.requests[sent].session;
-        for (reserved, PaidPart { paid, .. }) in reserved_parts.iter().zip(spending.parts()) {
+        for (reserved, PaidPortion { paid, .. }) in reserved_portions.iter().zip(spending.portions()) {
             let source = source_of(reserved, session, &payers);
             // The wallet calls all spend without a lease `overrun`. The ground truth separates the part that was
             // reserved from the budget's per-node allowance, as `lent`.
@@ -120,16 +122,16 @@ impl World {
         let own = &mut self.accounts[account];
         let Some(settling) = own.settling.get(&number) else { return };
         // The lease is looked up now, because the first lease may have arrived since the amount was spent.
-        let parts = settling.spending.parts().map(|PaidPart { part, lease, paid }| {
+        let portions = settling.spending.portions().map(|PaidPortion { portion, lease, paid }| {
             let source = match lease {
                 Some(lease) => FundingSource::Lease(lease),
-                None => FundingSource::Bucket(settling.payers[part].local_bucket.name().clone()),
+                None => FundingSource::Bucket(settling.payers[portion].local_bucket.name().clone()),
             };
-            JournalPart { source, spent: JournalSpent { leased: paid.leased, overrun: paid.overrun } }
+            JournalPortion { source, spent: JournalSpent { leased: paid.leased, overrun: paid.overrun } }
         });
         let record = Record::Settled {
             hold: settling.spending.id(),
-            parts: parts.collect(),
+            portions: portions.collect(),
             key: Some(Arc::clone(&settling.key)),
             row: row(settling.tokens),
         };
@@ -176,10 +178,10 @@ impl World {
 
             // `unpaid` has the remaining cost for each budget. It is taken from the lease first, and then from the
             // allowance.
-            for reserved in running.reservation.reserved_parts() {
-                let leased = unpaid[reserved.part].min(reserved.leased);
-                let lent = (unpaid[reserved.part] - leased).min(reserved.allowance);
-                unpaid[reserved.part] -= leased + lent;
+            for reserved in running.reservation.reserved_portions() {
+                let leased = unpaid[reserved.portion].min(reserved.leased);
+                let lent = (unpaid[reserved.portion] - leased).min(reserved.allowance);
+                unpaid[reserved.portion] -= leased + lent;
                 let source = source_of(&reserved, session, &running.payers);
                 self.truth.spend(&source, Spent { leased, lent, ..Spent::default() });
                 self.truth.requests[running.sent].record_difference(source, reserved, leased, lent);

@@ -10,7 +10,7 @@
 
 use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress, leased_ahead_tokens};
 use tollgate_ratelimit::wallet::{
-    Enqueued, ExpectedGrowth, Refused, ReservedPart, Ticket, WalletReservation,
+    Enqueued, ExpectedGrowth, Refused, ReservedPortion, Ticket, WalletReservation,
 };
 
 use super::World;
@@ -104,7 +104,7 @@ impl World {
         let Some(mut stream) = running.stream.take() else { return };
         // What each budget needs in addition, to cover the tokens that are expected soon at this rate.
         let amounts = running.shortfall(running.reserved + leased_ahead_tokens(stream.rate));
-        let expected = ExpectedGrowth::new(running.parts(&amounts));
+        let expected = ExpectedGrowth::new(running.portions(&amounts));
         expected.request_leases(now);
         stream.expected = Some(expected);
         running.stream = Some(stream);
@@ -177,7 +177,7 @@ impl World {
         let wallet = self.accounts[account].wallet()?;
         let running = self.accounts[account].running.get_mut(&number)?;
         let more = running.shortfall(to);
-        let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
+        let before: Vec<ReservedPortion> = running.reservation.reserved_portions().collect();
         match running.reservation.extend(&more, now) {
             // The wallet lacks a lease, so the extension goes into its queue below.
             Err(refused) if refused.reason.needs_lease() => {}
@@ -187,7 +187,7 @@ impl World {
                 return Some(Ok(()));
             }
         }
-        match wallet.enqueue(&running.parts(&more), now.plus(EXTENSION_TIMEOUT_MS), now) {
+        match wallet.enqueue(&running.portions(&more), now.plus(EXTENSION_TIMEOUT_MS), now) {
             Enqueued::Ready(result) => Some(self.absorb_extension(account, number, result)),
             Enqueued::Pending(ticket) => {
                 if let Some(ResponseStream { extension: Some(extension), .. }) = &mut running.stream {
@@ -213,7 +213,7 @@ impl World {
         let Some(ResponseStream { extension: Some(PendingExtension { to, .. }), .. }) = running.stream else {
             return Ok(());
         };
-        let before: Vec<ReservedPart> = running.reservation.reserved_parts().collect();
+        let before: Vec<ReservedPortion> = running.reservation.reserved_portions().collect();
         running.reservation.merge(more);
         self.journal_extension(account, number, &before, to);
         Ok(())
@@ -259,12 +259,12 @@ impl World {
     fn has_free(&self, account: usize, number: u64, to: u64) -> bool {
         let running = &self.accounts[account].running[&number];
         let quota_state = &self.logs[&self.accounts[account].log].quota_state;
-        running.parts(&running.shortfall(to)).iter().all(|part| {
-            let name = part.local_bucket.name();
+        running.portions(&running.shortfall(to)).iter().all(|portion| {
+            let name = portion.local_bucket.name();
             let budget = quota_state.budgets().find(|(id, _)| *id == name.budget);
             let span = budget.and_then(|(_, budget)| budget.window.span_at(quota_state.now()));
             let free = span.and_then(|span| quota_state.bucket(name, span.start)).map(|bucket| bucket.free);
-            free.is_some_and(|free| free >= i128::from(part.amount))
+            free.is_some_and(|free| free >= i128::from(portion.amount))
         })
     }
 

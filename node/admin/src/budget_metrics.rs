@@ -62,8 +62,8 @@ pub(super) fn set_gauge(
     recorder.register_gauge(&Key::from_parts(name, labels.to_vec()), &METADATA).set(value);
 }
 
-/// The label of a budget's unit, and the stored amount of one such unit. Costs are stored in nano-dollars and reported in
-/// dollars.
+/// The label of a budget's unit, and the stored amount of one such unit. Costs are stored in nano-dollars and reported
+/// in dollars.
 fn reported_unit(budget: &Budget) -> (&str, f64) {
     if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) }
 }

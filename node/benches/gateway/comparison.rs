@@ -49,11 +49,11 @@ pub(crate) fn sample(mut outcome: Outcome) -> Sample {
 /// The results of all targets under the same load.
 pub(crate) struct Comparison {
     pub(crate) title: String,
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<TargetResults>,
 }
 
 /// The results of one target.
-pub(crate) struct Row {
+pub(crate) struct TargetResults {
     pub(crate) kind: TargetKind,
     /// One sample per round, in order.
     pub(crate) samples: Vec<Sample>,

@@ -65,7 +65,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use goals::Results;
-use options::{Options, Part};
+use options::{Options, Section};
 use scenarios::Scenarios;
 use targets::Launcher;
 
@@ -135,7 +135,7 @@ async fn measure(options: &Options) -> Result<(), String> {
     print_conditions(options);
     let launcher = Launcher::new(options, directory.path()).await?;
     let mut targets = Vec::new();
-    let shares_targets = options.parts.iter().any(|part| matches!(part, Part::Plain | Part::Stream));
+    let shares_targets = options.parts.iter().any(|part| matches!(part, Section::Plain | Section::Stream));
     for kind in launcher.kinds().into_iter().filter(|_| shares_targets) {
         match launcher.start(kind).await {
             Ok(target) => targets.push(target),
@@ -148,10 +148,10 @@ async fn measure(options: &Options) -> Result<(), String> {
     let mut scenarios =
         Scenarios { options, launcher: &launcher, targets: &targets, resident: Vec::new(), logged: None };
     let mut results = Results::default();
-    if options.parts.contains(&Part::Plain) {
+    if options.parts.contains(&Section::Plain) {
         results.plain = scenarios.plain().await;
     }
-    if options.parts.contains(&Part::Stream) {
+    if options.parts.contains(&Section::Stream) {
         results.bursts = scenarios.bursts().await;
         results.paced = scenarios.paced().await;
     }
@@ -161,24 +161,24 @@ async fn measure(options: &Options) -> Result<(), String> {
         print_access_log_size(logged);
     }
     drop(targets);
-    if options.parts.contains(&Part::Idle) {
+    if options.parts.contains(&Section::Idle) {
         results.idle = idle::run(&launcher, scenarios::streams_that_fit(scenarios::MANY_STREAMS)).await;
         report::print_idle(&results.idle);
     }
-    if options.parts.contains(&Part::Agents) {
+    if options.parts.contains(&Section::Agents) {
         agents::compare(options, &launcher).await;
     }
-    if options.parts.contains(&Part::Neighbours) {
+    if options.parts.contains(&Section::Neighbours) {
         neighbours::compare(&launcher)
             .await
             .unwrap_or_else(|reason| targets::warn_skipped("neighbours", &reason));
     }
-    if options.parts.contains(&Part::Cluster) {
+    if options.parts.contains(&Section::Cluster) {
         cluster::compare(options, &launcher)
             .await
             .unwrap_or_else(|reason| targets::warn_skipped("cluster", &reason));
     }
-    if options.parts.contains(&Part::Keys) {
+    if options.parts.contains(&Section::Keys) {
         cluster::keys::compare(options, &launcher)
             .await
             .unwrap_or_else(|reason| targets::warn_skipped("keys", &reason));

@@ -21,7 +21,7 @@ struct Arguments {
 
     /// Run only these parts
     #[arg(long, value_delimiter = ',', value_name = "PART,…")]
-    only: Vec<Part>,
+    only: Vec<Section>,
 
     /// Rounds per measurement; the report shows medians [default: 3, or 1 with --quick]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
@@ -58,7 +58,7 @@ one from cargo or pip.";
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Part {
+pub(crate) enum Section {
     /// Non-streamed requests and responses
     Plain,
     /// Streams of 20 chunks, unpaced and paced
@@ -77,7 +77,7 @@ pub(crate) enum Part {
 
 /// The resolved options.
 pub(crate) struct Options {
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<Section>,
     pub(crate) rounds: usize,
     pub(crate) workers: usize,
     /// The targets that are neither installed nor measured.
@@ -130,7 +130,7 @@ pub(crate) fn read() -> Option<Options> {
     }
     let durations = if arguments.quick { QUICK } else { FULL };
     let default_rounds = if arguments.quick { 1 } else { 3 };
-    let all = || Part::value_variants().to_vec();
+    let all = || Section::value_variants().to_vec();
     let flags = [
         (TargetKind::Envoy, arguments.no_envoy),
         (TargetKind::EnvoyAiGateway, arguments.no_envoy),

@@ -1,6 +1,6 @@
 //! Prints the results as plain-text tables, with the same columns in every run.
 
-use crate::comparison::{Comparison, Metric, Row};
+use crate::comparison::{Comparison, Metric, TargetResults};
 use crate::idle::IdleResult;
 use crate::measure::Memory;
 use crate::targets::TargetKind;
@@ -116,7 +116,7 @@ pub(crate) fn print_idle(rows: &[IdleResult]) {
     }
 }
 
-fn format_value(comparison: &Comparison, row: &Row, column: &Column) -> String {
+fn format_value(comparison: &Comparison, row: &TargetResults, column: &Column) -> String {
     let text = match column.view {
         View::Number => comparison.value(row.kind, column.metric).map(number),
         View::Millis => comparison.value(row.kind, column.metric).map(|us| format!("{:.3}", us / 1000.0)),

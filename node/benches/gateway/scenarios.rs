@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::chat::{self, Model};
-use crate::comparison::{Comparison, Row, sample};
+use crate::comparison::{Comparison, TargetResults, sample};
 use crate::gateway;
 use crate::load::{self, Expect, Plan};
 use crate::measure::{Memory, open_files_limit};
@@ -106,8 +106,8 @@ impl Scenarios<'_> {
             target.kind.serves(setting.model) && setting.connections <= target.kind.limits().max_connections
         };
         let targets: Vec<&Target> = self.targets.iter().filter(copes).collect();
-        let fresh = |target: &Target| Row { kind: target.kind, samples: Vec::new(), failure: None };
-        let mut rows: Vec<Row> = targets.iter().copied().map(fresh).collect();
+        let fresh = |target: &Target| TargetResults { kind: target.kind, samples: Vec::new(), failure: None };
+        let mut rows: Vec<TargetResults> = targets.iter().copied().map(fresh).collect();
         for _round in 0..self.options.rounds {
             for (target, row) in targets.iter().zip(&mut rows) {
                 if row.failure.is_some() {

@@ -30,7 +30,7 @@ pub fn stored_bytes(value: &impl serde::Serialize) -> usize {
 
 /// The order of writes and deletions within a large change, from first to last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Turn {
+enum Phase {
     Write,
     /// A Consumer is deleted before its Budgets.
     DeleteConsumer,
@@ -40,7 +40,7 @@ enum Turn {
     },
 }
 
-impl Turn {
+impl Phase {
     fn of(change: &Change) -> Self {
         if change.entry.is_some() {
             Self::Write
@@ -55,7 +55,7 @@ impl Turn {
 /// Returns the changes in parts that each fit into one write. `after` has the resources that they lead to.
 pub fn split_changes(changes: &[Change], after: &ResourceMap) -> Vec<Vec<Change>> {
     let mut changes: Vec<&Change> = changes.iter().collect();
-    changes.sort_by_key(|change| Turn::of(change));
+    changes.sort_by_key(|change| Phase::of(change));
 
     let mut items = Vec::with_capacity(changes.len());
     for change in &changes {

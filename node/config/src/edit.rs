@@ -150,7 +150,7 @@ pub fn apply(
             good: scope.last_valid_version(stored),
             hold: None,
         };
-        let btree_map::Entry::Vacant(slot) = edits.actions.entry(name_of(&key)) else {
+        let btree_map::Entry::Vacant(vacant) = edits.actions.entry(name_of(&key)) else {
             problems.push(item.problem("metadata.name", item.name.to_string(), "each resource only once"));
             continue;
         };
@@ -162,9 +162,9 @@ pub fn apply(
             // The problem concerns the whole resource, so it names no field and no value.
             problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
         } else if stored.is_some_and(|stored| scope.is_already_stored(stored, &entry)) {
-            slot.insert(EditAction::Unchanged);
+            vacant.insert(EditAction::Unchanged);
         } else {
-            slot.insert(EditAction::of_write(stored, &entry, scope));
+            vacant.insert(EditAction::of_write(stored, &entry, scope));
             let expects = precondition(stored);
             let parsed = if is_clean {
                 StoredResource::with_parsed(entry.clone(), Arc::new(item))

@@ -1,8 +1,8 @@
 //! Fetches pieces of Responses API conversations from the other nodes that [keep](super::kept) them in memory, and
 //! responds to their queries. A client's next request may reach any node.
 //!
-//! An *item* is one element of a response's output. A *turn* is a request with its response, and is kept as two
-//! *parts*. An ID names the node that issued it, which is asked first. A long result is fetched in pages.
+//! An *item* is one element of a response's output. An ID names the node that issued it, which is asked first. A long
+//! result is fetched in pages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,12 +64,12 @@ pub async fn fetch_items(
     fetched.into_iter().map(|(id, item)| (id, entry(item))).collect()
 }
 
-/// Fetches a part of a turn, together with some of the parts before it, and keeps copies if this node may.
-pub async fn fetch_parts(history: &History, owners: &[Owner], id: &str) -> BTreeMap<String, Entry> {
+/// Fetches a half of a turn, together with some of the halves before it, and keeps copies if this node may.
+pub async fn fetch_halves(history: &History, owners: &[Owner], id: &str) -> BTreeMap<String, Entry> {
     let asking = raw(owners);
     let wanted = id.to_owned();
     let query = move |offset| {
-        PeerRequest::Kept(KeptRequest::Parts { owners: asking.clone(), id: wanted.clone(), offset })
+        PeerRequest::Kept(KeptRequest::Halves { owners: asking.clone(), id: wanted.clone(), offset })
     };
     keep_copies(history, &fetch(history, id, query).await)
 }
@@ -156,13 +156,13 @@ fn typed(owners: &[[u8; 8]]) -> Vec<Owner> {
 
 /// Responds to [`PeerRequest::Items`] with one page of a JSON object that maps IDs to items. Blocks.
 pub fn respond_with_items(history: &History, query: &ItemQuery) -> Vec<u8> {
-    let mut parts = vec![Bytes::from_static(b"{")];
+    let mut halves = vec![Bytes::from_static(b"{")];
     for Placed { id, entry, .. } in find_items(history, query) {
-        let comma = if parts.len() > 1 { "," } else { "" };
-        parts.extend([format!("{comma}{}:", serde_json::Value::from(id)).into(), entry.json]);
+        let comma = if halves.len() > 1 { "," } else { "" };
+        halves.extend([format!("{comma}{}:", serde_json::Value::from(id)).into(), entry.json]);
     }
-    parts.push(Bytes::from_static(b"}"));
-    wire::page(&parts, query.offset)
+    halves.push(Bytes::from_static(b"}"));
+    wire::page(&halves, query.offset)
 }
 
 /// The items that this node has. No more are added once they fill a page, so the sender may have to ask again for the
@@ -188,7 +188,9 @@ fn find_items(history: &History, ItemQuery { owners, ids, .. }: &ItemQuery) -> V
 /// Responds to any other query. Blocks.
 pub fn respond(history: &History, request: KeptRequest) -> Vec<u8> {
     match request {
-        KeptRequest::Parts { owners, id, offset } => respond_with_parts(history, &typed(&owners), id, offset),
+        KeptRequest::Halves { owners, id, offset } => {
+            respond_with_halves(history, &typed(&owners), id, offset)
+        }
         KeptRequest::Delete { owners, id } => {
             history.kept.delete(&typed(&owners), &id).to_string().into_bytes()
         }
@@ -203,8 +205,8 @@ pub fn respond(history: &History, request: KeptRequest) -> Vec<u8> {
     }
 }
 
-/// Responds with one page of the part `id` and the parts before it. No more parts are added once they fill a page.
-fn respond_with_parts(history: &History, owners: &[Owner], id: String, offset: usize) -> Vec<u8> {
+/// Responds with one page of the half `id` and the halves before it. No more halves are added once they fill a page.
+fn respond_with_halves(history: &History, owners: &[Owner], id: String, offset: usize) -> Vec<u8> {
     if !history.has_applied_erasures() {
         return Vec::new();
     }
@@ -213,10 +215,10 @@ fn respond_with_parts(history: &History, owners: &[Owner], id: String, offset: u
     let mut next = Some(id);
     while size < PAGE_BYTES
         && let Some(id) = next.take()
-        && let Some(part) = history.kept.get(owners, &id)
+        && let Some(half) = history.kept.get(owners, &id)
     {
-        next.clone_from(&part.entry.previous);
-        let [head, json] = part.encode();
+        next.clone_from(&half.entry.previous);
+        let [head, json] = half.encode();
         size += head.len() + json.len();
         encoded.extend([head, json]);
     }

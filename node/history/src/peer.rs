@@ -73,15 +73,16 @@ pub enum PeerRequest {
 
 /// A request about the Responses API conversations that nodes keep in memory (see `kept`).
 ///
-/// A *turn* is one request with its response. It is kept as two *parts*, the input and the output, and each part names
-/// the part before it. `owners` are the client's consumer and team, and only their turns are found.
+/// A *turn* is one request with its response. It is kept as two *halves*, the input and the output, and each half names
+/// the half before it. `owners` are the client's consumer and team, and only their turns are found.
 ///
 /// A long result is fetched in *pages*: the sender repeats the request with the next byte `offset`, until it gets a
 /// page that is not full.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum KeptRequest {
-    /// A client continues a conversation that the sender lacks. Fetches the part `id` and the parts before it.
-    Parts { owners: Vec<OwnerBytes>, id: String, offset: usize },
+    /// A client continues a conversation that the sender lacks. Fetches the half `id` and the halves before it.
+    #[serde(rename = "Parts")]
+    Halves { owners: Vec<OwnerBytes>, id: String, offset: usize },
     /// A client deletes the turn `id`. The receiving node replies `true` if it had the turn.
     Delete { owners: Vec<OwnerBytes>, id: String },
     /// The sender is stopping, and offers what it keeps. The receiving node fetches that with `Page` requests, and

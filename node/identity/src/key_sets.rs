@@ -26,13 +26,13 @@ const MAX_SETS: usize = 1_000;
 
 /// Key sets, indexed by their inline text or URLs.
 pub struct KeySetCache {
-    sets: Mutex<LruCache<String, Arc<Slot>>>,
+    sets: Mutex<LruCache<String, Arc<CacheEntry>>>,
 }
 
 /// One cached set. Callers wait for a fetch if the set is missing or lacks a key. A stale set is refreshed in the
 /// background.
 #[derive(Default)]
-struct Slot {
+struct CacheEntry {
     state: Mutex<State>,
     /// Held for the duration of a fetch, so that concurrent callers wait for it instead of starting their own.
     fetching: Arc<tokio::sync::Mutex<()>>,
@@ -117,41 +117,41 @@ impl Default for KeySetCache {
 impl KeySetCache {
     /// Returns an issuer's key set.
     pub async fn get(&self, jwks: &Jwks, freshness: Freshness) -> Result<Arc<KeySet>, KeySetError> {
-        let slot = self.slot(jwks);
+        let cache_entry = self.cache_entry(jwks);
         if let Jwks::Local(text) = jwks {
-            let mut state = slot.state();
+            let mut state = cache_entry.state();
             if state.set.is_none() {
                 state.set = Some(Arc::new(KeySet::parse(text.as_bytes())?));
             }
         } else {
-            slot.refresh(jwks, freshness).await;
+            cache_entry.refresh(jwks, freshness).await;
         }
-        let set = slot.state().set.clone();
+        let set = cache_entry.state().set.clone();
         set.ok_or(KeySetError::Unavailable)
     }
 
     /// Returns the issuer's discovery document as JSON.
     pub async fn metadata(&self, jwks: &Jwks) -> Option<Bytes> {
-        let slot = self.slot(jwks);
-        slot.refresh(jwks, Freshness::Cached).await;
-        slot.state().metadata.clone()
+        let cache_entry = self.cache_entry(jwks);
+        cache_entry.refresh(jwks, Freshness::Cached).await;
+        cache_entry.state().metadata.clone()
     }
 
-    fn slot(&self, jwks: &Jwks) -> Arc<Slot> {
+    fn cache_entry(&self, jwks: &Jwks) -> Arc<CacheEntry> {
         let name = match jwks {
             Jwks::Local(text) | Jwks::Remote { uri: text } => text.clone(),
             Jwks::Discovered { metadata } => metadata.join(" "),
         };
         let mut sets = self.sets.lock();
-        let slot = Arc::clone(sets.get_or_insert(name, Arc::default));
+        let cache_entry = Arc::clone(sets.get_or_insert(name, Arc::default));
         if sets.len() > MAX_SETS {
             sets.pop_lru();
         }
-        slot
+        cache_entry
     }
 }
 
-impl Slot {
+impl CacheEntry {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -184,10 +184,10 @@ impl Slot {
     fn fetch_in_background(self: &Arc<Self>, state: &mut State, jwks: &Jwks) {
         let Ok(fetch_guard) = Arc::clone(&self.fetching).try_lock_owned() else { return };
         state.attempted_at = Some(Instant::now());
-        let slot = Arc::clone(self);
+        let cache_entry = Arc::clone(self);
         let jwks = jwks.clone();
         tokio::spawn(async move {
-            slot.fetch(&jwks).await;
+            cache_entry.fetch(&jwks).await;
             drop(fetch_guard);
         });
     }
@@ -292,7 +292,7 @@ mod tests {
         let (issuer, jwks) = start_issuer().await;
         let cache = KeySetCache::default();
         // A set without a time of fetching is stale.
-        cache.slot(&jwks).state().set = Some(Arc::new(KeySet::parse(br#"{"keys":[]}"#).unwrap()));
+        cache.cache_entry(&jwks).state().set = Some(Arc::new(KeySet::parse(br#"{"keys":[]}"#).unwrap()));
         let stale = cache.get(&jwks, Freshness::Cached).await.unwrap();
 
         let (fresh, ()) = tokio::join!(cache.get(&jwks, Freshness::Refetch), respond_once(&issuer));

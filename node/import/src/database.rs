@@ -21,12 +21,12 @@ const IN_METADATA: [&str; 4] = ["model_rpm_limit", "model_tpm_limit", "team_memb
 const MAX_LABEL_CHARS: usize = 60;
 
 /// The columns of a row that are not empty. Strings are templates.
-pub(super) type Row = Map<String, Value>;
+pub(super) type DatabaseRow = Map<String, Value>;
 
 /// The rows of a table by their ID.
 #[derive(Default)]
 pub(super) struct Table {
-    pub(super) rows: BTreeMap<String, Row>,
+    pub(super) rows: BTreeMap<String, DatabaseRow>,
     /// A unique, readable name for each row by its ID, for Consumers and the ledger.
     labels: BTreeMap<String, String>,
 }
@@ -105,7 +105,7 @@ impl Database {
 
 /// The aliases in the optional table `model_tables`, by the ID of their row.
 fn parse_team_aliases(rows: Value) -> Result<BTreeMap<String, Value>, DatabaseError> {
-    let rows: Option<Vec<Row>> = serde_json::from_value(rows)
+    let rows: Option<Vec<DatabaseRow>> = serde_json::from_value(rows)
         .map_err(|_| DatabaseError::Table { name: "model_tables", source: TableError::NotRows })?;
     let mut aliases = BTreeMap::new();
     for mut row in rows.into_iter().flatten().map(normalize) {
@@ -121,7 +121,7 @@ impl Table {
     /// for a table without one.
     fn parse(rows: Value, id_columns: &[&str], alias_column: &str) -> Result<Self, TableError> {
         // `json_agg` returns null for an empty table.
-        let rows: Option<Vec<Row>> = serde_json::from_value(rows).map_err(|_| TableError::NotRows)?;
+        let rows: Option<Vec<DatabaseRow>> = serde_json::from_value(rows).map_err(|_| TableError::NotRows)?;
         let mut table = Self::default();
         let mut aliases = BTreeMap::new();
         for mut row in rows.unwrap_or_default() {
@@ -170,7 +170,7 @@ fn label(text: &str) -> String {
 }
 
 /// Normalizes a row: parses nested JSON, moves limits out of `metadata`, and drops empty and historical columns.
-fn normalize(mut row: Row) -> Row {
+fn normalize(mut row: DatabaseRow) -> DatabaseRow {
     let empty = [Value::Null, false.into(), "".into(), json!([]), json!({})];
     for column in [
         "metadata",
@@ -189,7 +189,7 @@ fn normalize(mut row: Row) -> Row {
         }
     }
 
-    let mut hoisted = Row::new();
+    let mut hoisted = DatabaseRow::new();
     if let Some(Value::Object(metadata)) = row.get_mut("metadata") {
         hoisted.extend(IN_METADATA.iter().filter_map(|name| metadata.remove_entry(*name)));
         metadata.retain(|_, value| !empty.contains(value));

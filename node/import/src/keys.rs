@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::Import;
 use super::access::{Allowed, Models};
 use super::aliases::{Aliases, Holder};
-use super::database::{Database, DatabaseError, Row, Table};
+use super::database::{Database, DatabaseError, DatabaseRow, Table};
 use super::fields::{Fields, texts};
 use super::limits::{self, Scope, count};
 use super::report::Kind;
@@ -43,7 +43,7 @@ struct Owners<'a> {
 
 /// Identifies the row that a grant comes from.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct RowKey {
+struct GrantSource {
     table: &'static str,
     id: String,
 }
@@ -54,7 +54,7 @@ struct Converter<'i, 'a> {
     database: &'i Database,
     models: &'i Models,
     /// The grants of teams, users, organizations and memberships.
-    grants: BTreeMap<RowKey, Grant>,
+    grants: BTreeMap<GrantSource, Grant>,
     /// The `spec` of each Team, by the ID of its row.
     team_specs: BTreeMap<String, Value>,
     /// Whether any end user has a Budget. If so, every Consumer is allowed to name end users in its requests.
@@ -95,7 +95,7 @@ pub(super) fn write(
 
 impl<'a> Converter<'_, 'a> {
     /// Wraps a row for reading. The report names it `table[label]`.
-    fn fields(&self, table: &str, label: &str, row: &Row) -> Fields<'a> {
+    fn fields(&self, table: &str, label: &str, row: &DatabaseRow) -> Fields<'a> {
         Fields::new(format!("{table}[{label}]"), row.clone().into(), self.import.variables)
     }
 
@@ -127,7 +127,7 @@ impl<'a> Converter<'_, 'a> {
                 }
                 let mut grant = self.write_row(fields, scope, &[])?;
                 grant.is_blocked |= is_viewer;
-                self.grants.insert(RowKey { table, id: id.clone() }, grant);
+                self.grants.insert(GrantSource { table, id: id.clone() }, grant);
             }
         }
         Ok(())
@@ -150,7 +150,7 @@ impl<'a> Converter<'_, 'a> {
             // A team's `model_id` names its row of model aliases.
             let of_team = row.get("model_id").and_then(|id| team_aliases.get(&id.to_string()));
             let aliases = Aliases::new(of_team.unwrap_or(&Value::Null), &Value::Null);
-            let grant = &self.grants[&RowKey { table: "teams", id: id.clone() }];
+            let grant = &self.grants[&GrantSource { table: "teams", id: id.clone() }];
             if let Some(spec) = teams::write(self.import, &teams.label(id), grant, &aliases) {
                 self.team_specs.insert(id.clone(), spec);
             }
@@ -161,7 +161,7 @@ impl<'a> Converter<'_, 'a> {
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let Database { teams, users, memberships, .. } = self.database;
         let id = format!("{team}/{user}");
-        if let Some(grant) = self.grants.get(&RowKey { table: "memberships", id: id.clone() }) {
+        if let Some(grant) = self.grants.get(&GrantSource { table: "memberships", id: id.clone() }) {
             return Ok(grant.clone());
         }
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
@@ -175,7 +175,7 @@ impl<'a> Converter<'_, 'a> {
             Scope::new(format!("member-{team}-{user}"), &json!({"team": team, "user": user})),
             ignored_columns,
         )?;
-        self.grants.insert(RowKey { table: "memberships", id }, grant.clone());
+        self.grants.insert(GrantSource { table: "memberships", id }, grant.clone());
         Ok(grant)
     }
 
@@ -185,7 +185,7 @@ impl<'a> Converter<'_, 'a> {
     /// - A membership without its own linked budget links to the default.
     /// - A membership whose own budget has no `max_budget` takes that from the default.
     /// - In the default, a `max_budget` of 0 means no limit.
-    fn apply_member_default(&self, team: &str, membership: &mut Row) -> &'static [&'static str] {
+    fn apply_member_default(&self, team: &str, membership: &mut DatabaseRow) -> &'static [&'static str] {
         let team = self.database.teams.rows.get(team);
         let Some(default_id) = team.and_then(|team| team.get("team_member_budget_id")) else { return &[] };
         let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
@@ -209,7 +209,7 @@ impl<'a> Converter<'_, 'a> {
         &[]
     }
 
-    fn has_spending_limit(&self, budget: &Row) -> bool {
+    fn has_spending_limit(&self, budget: &DatabaseRow) -> bool {
         // The row is wrapped only to parse a number, so it needs no name.
         self.fields("", "", budget).number("max_budget").is_some_and(|usd| usd > 0.0)
     }
@@ -323,8 +323,9 @@ impl<'a> Converter<'_, 'a> {
     /// The grants of a key's owners. `None` if a team or an organization is not in the export. Each has a `Holder`,
     /// because LiteLLM checks aliases differently against the model lists of different kinds of owner.
     fn grants_of(&self, owners: &Owners<'_>) -> Option<Vec<(Holder, Grant)>> {
-        let find =
-            |table: &'static str, id: &str| self.grants.get(&RowKey { table, id: id.to_owned() }).cloned();
+        let find = |table: &'static str, id: &str| {
+            self.grants.get(&GrantSource { table, id: id.to_owned() }).cloned()
+        };
         let mut grants = Vec::new();
         if let Some(team) = owners.team {
             grants.push((Holder::Other, find("teams", team)?));
@@ -365,7 +366,7 @@ impl<'a> Converter<'_, 'a> {
     }
 
     /// Writes a key's Consumer and Budgets, or reports why the key is left out.
-    fn write_key(&mut self, hash: &str, row: &Row, policy: &KeyPolicy) -> Result<(), DatabaseError> {
+    fn write_key(&mut self, hash: &str, row: &DatabaseRow, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { keys, teams, users, organizations, .. } = self.database;
         let mut fields = self.fields("keys", &keys.label(hash), row);
         let path = fields.path.clone();

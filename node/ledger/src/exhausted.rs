@@ -1,8 +1,8 @@
 //! Decides from this node's refusals that a bucket is used up although it has a remainder.
 //!
-//! A strict budget rarely reaches 100 %, because it refuses a request that exceeds the remainder. One very large request
-//! says nothing about the others, so a refusal counts only if hardly anything is left, if the request was small, or if
-//! the bucket goes on refusing and pays for nothing in between.
+//! A strict budget rarely reaches 100 %, because it refuses a request that exceeds the remainder. One very large
+//! request says nothing about the others, so a refusal counts only if hardly anything is left, if the request was
+//! small, or if the bucket goes on refusing and pays for nothing in between.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

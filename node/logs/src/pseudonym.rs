@@ -10,7 +10,7 @@
 //! - The key alone, if it is listed as `key` or `namespace/name/key`.
 //! - The end user alone, if it is listed.
 //!
-//! A *run* is one erasure. It changes ledger *rows* ([`Pseudonymizer::row`]) and log *records*. Rows also reveal which
+//! A *run* is one erasure. It changes ledger rows ([`Pseudonymizer::row`]) and log *records*. Rows also reveal which
 //! consumers are the person's. A node that missed the run repeats it on its logs later, from a [`HashedPerson`].
 
 use std::collections::BTreeSet;

@@ -76,9 +76,9 @@ pub fn session_draw(session: u32, name: impl IntoIterator<Item = u8>) -> u32 {
     name.into_iter().fold(mix(session, 0), mix)
 }
 
-/// Returns the index of the next target. `turn` decides a tie: a counter gives round robin, and a random number a
-/// random choice.
-pub fn pick(targets: &[Target], turn: u64) -> Option<usize> {
+/// Returns the index of the next target. `tie_breaker` decides a tie: a counter gives round robin, and a random number
+/// a random choice.
+pub fn pick(targets: &[Target], tie_breaker: u64) -> Option<usize> {
     let is_first_attempt = targets.iter().all(|target| !target.tried);
     let eligible = targets.iter().enumerate().filter(move |(_, target)| {
         target.weight > 0 && !target.tried && (is_first_attempt || target.readiness < Readiness::Unhealthy)
@@ -89,7 +89,7 @@ pub fn pick(targets: &[Target], turn: u64) -> Option<usize> {
     let stats = TierStats::of(tier.clone().map(|(_, target)| target));
     let are_all_outliers = tier.clone().all(|(_, target)| stats.is_outlier(target));
     let finalists = tier.filter(|(_, target)| are_all_outliers || !stats.is_outlier(target));
-    by_session(finalists.clone()).or_else(|| by_load(finalists, turn))
+    by_session(finalists.clone()).or_else(|| by_load(finalists, tie_breaker))
 }
 
 /// Weighted rendezvous hashing: the highest `ln(draw) / weight` wins, which happens in proportion to the weight. A
@@ -103,12 +103,15 @@ fn by_session<'a>(targets: impl Iterator<Item = (usize, &'a Target)>) -> Option<
     scores.max_by(|(_, one), (_, other)| one.total_cmp(other)).map(|(index, _)| index)
 }
 
-/// Picks the target with the lowest cost. Among tied targets, `turn` picks one in proportion to their weights.
-fn by_load<'a>(targets: impl Iterator<Item = (usize, &'a Target)> + Clone, turn: u64) -> Option<usize> {
+/// Picks the target with the lowest cost. Among tied targets, `tie_breaker` picks one in proportion to their weights.
+fn by_load<'a>(
+    targets: impl Iterator<Item = (usize, &'a Target)> + Clone,
+    tie_breaker: u64,
+) -> Option<usize> {
     let lowest = targets.clone().map(|(_, target)| target.cost()).min_by(f64::total_cmp)?;
     let tied = targets.filter(move |(_, target)| target.cost() - lowest < TIE_MARGIN);
     let total: u64 = tied.clone().map(|(_, target)| u64::from(target.weight)).sum();
-    let mut point = turn.checked_rem(total)?;
+    let mut point = tie_breaker.checked_rem(total)?;
     for (index, target) in tied {
         match point.checked_sub(u64::from(target.weight)) {
             Some(rest) => point = rest,
@@ -205,8 +208,8 @@ mod tests {
             (&[target(0, 0, Ready)],       0, None,    "weight 0 gets nothing"),
             (&[],                          0, None,    "nothing to choose from"),
         ];
-        for (targets, turn, expected, why) in rows {
-            assert_eq!(pick(targets, turn), expected, "{why}");
+        for (targets, tie_breaker, expected, why) in rows {
+            assert_eq!(pick(targets, tie_breaker), expected, "{why}");
         }
     }
 

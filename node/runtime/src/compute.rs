@@ -92,7 +92,7 @@ impl Lane {
 }
 
 /// The permits for using a compute thread. The task returns to its worker when it next yields.
-pub struct Turn {
+pub struct ComputePermit {
     _thread: SemaphorePermit<'static>,
     _share: OwnedSemaphorePermit,
     _job: Job,
@@ -114,24 +114,24 @@ impl Owner {
     }
 
     /// Moves the task to a compute thread, for a `poll` function that cannot lend its state to a closure.
-    pub async fn turn(self, effort: Effort, bytes: usize) -> Turn {
-        self.turn_in(Lane::of(effort, bytes)).await
+    pub async fn permit(self, effort: Effort, bytes: usize) -> ComputePermit {
+        self.permit_in(Lane::of(effort, bytes)).await
     }
 
     async fn run_in<T>(self, lane: Lane, work: impl FnOnce() -> T) -> T {
-        let turn = self.turn_in(lane).await;
+        let permit = self.permit_in(lane).await;
         let output = work();
-        drop(turn);
+        drop(permit);
         poll_fn(return_to_worker).await;
         output
     }
 
-    async fn turn_in(self, lane: Lane) -> Turn {
+    async fn permit_in(self, lane: Lane) -> ComputePermit {
         let (job, queue) = Job::register((self, lane));
         let share = queue.acquire_owned().await.expect("a queue is never closed");
         let thread = lane.threads().acquire().await.expect("a lane is never closed");
         poll_fn(leave_worker).await;
-        Turn { _thread: thread, _share: share, _job: job }
+        ComputePermit { _thread: thread, _share: share, _job: job }
     }
 }
 

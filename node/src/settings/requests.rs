@@ -29,7 +29,8 @@ pub(crate) struct LogArgs {
     /// Copy the content of ContentLogs that have `export` to this directory or to s3://BUCKET/PREFIX, unencrypted.
     #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_CONTENT_EXPORT")]
     content_export: Option<String>,
-    /// Labels of this node's disk, content export and traces, such as region=eu-west. A caller's content is stored only if they meet its `limitedTo.backendLabels`.
+    /// Labels of this node's disk, content export and traces, such as region=eu-west. A caller's content is stored only
+    /// if they meet its `limitedTo.backendLabels`.
     #[arg(long, value_name = "NAME=VALUE", env = "TOLLGATE_CONTENT_LABELS", value_delimiter = ',', value_parser = values::label)]
     content_labels: Vec<(String, String)>,
 }

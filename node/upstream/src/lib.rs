@@ -103,7 +103,7 @@ pub struct Upstream {
     /// Set if endpoints are selected by their servers' metrics or by an endpoint picker.
     pool: Option<PoolHandle>,
     /// Counts the choices, so that equal endpoints take turns.
-    turn: AtomicU64,
+    next_tie_breaker: AtomicU64,
     /// The scheme and clients for addresses that the endpoint picker returns but this node does not know.
     picker_transport: Option<(Scheme, WorkerClients)>,
     /// The credentials for this backend.

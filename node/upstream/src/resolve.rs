@@ -111,7 +111,7 @@ impl Reload<'_> {
             name,
             endpoints,
             pool,
-            turn: AtomicU64::new(0),
+            next_tie_breaker: AtomicU64::new(0),
             picker_transport,
             auth,
             capabilities,

@@ -128,16 +128,16 @@ impl Upstream {
             return Order::from_elem(0, 1);
         }
         // The load balancer breaks ties with this number. Counting it up gives round robin.
-        let turn = match preference.algorithm {
+        let tie_breaker = match preference.algorithm {
             Algorithm::Random => rand::random(),
             // Retries take no turn, so that they do not skew the round robin.
             _ if !preference.failed.is_empty() => rand::random(),
             Algorithm::Conversation
             | Algorithm::LeastRequest
             | Algorithm::RoundRobin
-            | Algorithm::ConsistentHash(_) => self.turn.fetch_add(1, Ordering::Relaxed),
+            | Algorithm::ConsistentHash(_) => self.next_tie_breaker.fetch_add(1, Ordering::Relaxed),
         };
-        order(&mut self.targets(preference, now_ms), turn)
+        order(&mut self.targets(preference, now_ms), tie_breaker)
     }
 
     fn targets(&self, preference: &Preference<'_>, now_ms: u64) -> SmallVec<[Target; 8]> {
@@ -167,10 +167,10 @@ impl Upstream {
 }
 
 /// Picks the best target, and those to try after it.
-pub(crate) fn order(targets: &mut [Target], turn: u64) -> Order {
+pub(crate) fn order(targets: &mut [Target], tie_breaker: u64) -> Order {
     let mut order = Order::new();
     while order.len() < MAX_ATTEMPTS
-        && let Some(index) = picker::pick(targets, turn)
+        && let Some(index) = picker::pick(targets, tie_breaker)
     {
         targets[index].tried = true;
         order.push(index);

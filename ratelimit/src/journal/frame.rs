@@ -22,7 +22,7 @@ use crate::wire::bytes::{self, checksum};
 pub const MAGIC: [u8; 8] = *b"tolljrnl";
 /// The version that is written, and the only one that is read.
 pub const VERSION: u16 = 1;
-/// Max size of a record other than a batch or checkpoint. Names are bounded, and a reservation has few parts.
+/// Max size of a record other than a batch or checkpoint. Names are bounded, and a reservation has few portions.
 pub const MAX_RECORD_BYTES: usize = 16 << 10;
 /// Max size of a frame: a batch with the max number of rows, each at most slightly larger than the largest record.
 pub const MAX_FRAME_BYTES: usize = MAX_BATCH_ROWS * 2 * MAX_RECORD_BYTES;

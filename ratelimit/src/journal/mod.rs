@@ -10,7 +10,7 @@
 //! | event | [`Record`] |
 //! | --- | --- |
 //! | A request reserves an amount, and more if its response grows | `Reserved`, `Extended` |
-//! | The request ends. Its usage is a *row* for the ledger | `Settled` |
+//! | The request ends. Its usage is a row for the ledger | `Settled` |
 //! | A bucket gets its first lease | `Leased` |
 //! | The node reports rows to the quota state, in a numbered message called a *batch* | `Sent` |
 //! | A new file begins with a copy of the state so far | `Checkpoint` |
@@ -46,7 +46,7 @@ mod sums;
 
 pub use frame::{TooLong, Writer};
 pub use record::{
-    BootId, CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Part, Record, Spent,
+    BootId, CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Portion, Record, Spent,
 };
 pub use replay::{JournalError, Replayed, Truncation, replay};
 pub use settle::{PendingClose, WrongSession, settle_previous_session, unreported_rows};

@@ -1,8 +1,6 @@
 //! Journal record types. Append new variants at the end, because a variant's position is its encoded tag.
 //!
-//! A *session* is a node session. A *row* is a usage total for the ledger, and its *key* names the consumer, model,
-//! backend and hour. A *batch* is a numbered message in which the node reports rows and lease totals to the quota
-//! state. A *checkpoint* restates all that earlier journal files still contribute, so that they can be deleted.
+//! A *checkpoint* restates all that earlier journal files still contribute, so that they can be deleted.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -30,7 +28,7 @@ pub enum Record<'a> {
         /// The reservation ID, unique within the session.
         hold: u64,
         /// The amount reserved from each source.
-        parts: Cow<'a, [Part]>,
+        portions: Cow<'a, [Portion]>,
         /// The usage to report if the request's outcome is never recorded.
         intent: Cow<'a, Intent>,
     },
@@ -39,7 +37,7 @@ pub enum Record<'a> {
         /// The reservation ID.
         hold: u64,
         /// The additional amount from each source.
-        parts: Cow<'a, [Part]>,
+        portions: Cow<'a, [Portion]>,
         /// The additional usage.
         usage: Usage,
         /// The additional cost.
@@ -50,7 +48,7 @@ pub enum Record<'a> {
         /// The reservation ID.
         hold: u64,
         /// The amount spent from each source.
-        parts: Cow<'a, [Part]>,
+        portions: Cow<'a, [Portion]>,
         /// The row key, if the response showed that the usage belongs in another row than the intent's.
         key: Option<Arc<RowKey>>,
         /// The usage to record in the ledger.
@@ -123,7 +121,7 @@ pub enum FundingSource {
 
 /// An amount reserved or spent from one source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
+pub struct Portion {
     /// The source.
     pub source: FundingSource,
     /// The amount.
@@ -133,9 +131,9 @@ pub struct Part {
 /// An amount, split by how it is funded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spent {
-    /// The part within the lease.
+    /// The amount within the lease.
     pub leased: Amount,
-    /// The part beyond the lease.
+    /// The amount beyond the lease.
     pub overrun: Amount,
 }
 
@@ -156,7 +154,7 @@ pub struct Intent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenReservation {
     /// The reserved amounts, one per source.
-    pub parts: Vec<Part>,
+    pub portions: Vec<Portion>,
     /// The request's row key and maximum usage.
     pub intent: Intent,
 }
@@ -174,7 +172,7 @@ pub enum CheckpointEntry {
         reported: u64,
     },
     /// The spend of finished requests from one source.
-    Spent(Part),
+    Spent(Portion),
     /// An open reservation.
     Hold {
         /// The reservation ID.

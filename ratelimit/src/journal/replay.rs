@@ -153,8 +153,8 @@ impl Replayed {
     /// Every amount that the session has spent or still had reserved, reported or not. A source can occur repeatedly.
     pub fn spend(&self) -> impl Iterator<Item = (&FundingSource, Spent)> {
         let settled = self.state.spent.iter().map(|(source, spent)| (source, *spent));
-        let open_parts = self.state.open.values().flat_map(|open| &open.parts);
-        settled.chain(open_parts.map(|part| (&part.source, part.spent)))
+        let open_portions = self.state.open.values().flat_map(|open| &open.portions);
+        settled.chain(open_portions.map(|portion| (&portion.source, portion.spent)))
     }
 
     /// The number of open reservations. They count as fully spent.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::*;
 use crate::budget::{BucketName, BudgetId, Key};
 use crate::journal::frame::Writer;
-use crate::journal::record::{FundingSource, Intent, Part, Spent};
+use crate::journal::record::{FundingSource, Intent, Portion, Spent};
 use crate::journal::sums::{RowsByKey, sorted};
 use crate::quota_state::command::{LeaseId, NodeId, SessionId};
 use crate::quota_state::limits::MAX_BATCH_ROWS;
@@ -32,20 +32,20 @@ fn key(model: &str) -> RowKey {
     RowKey { consumer: name("alice"), model: name(model), backend: name("default/openai"), hour: 20_000 }
 }
 
-fn part(place: FundingSource, leased: u64, overrun: u64) -> Part {
-    Part { source: place, spent: Spent { leased, overrun } }
+fn portion(place: FundingSource, leased: u64, overrun: u64) -> Portion {
+    Portion { source: place, spent: Spent { leased, overrun } }
 }
 
-fn reserved(hold: u64, parts: &[Part], model: &str) -> Record<'static> {
+fn reserved(hold: u64, portions: &[Portion], model: &str) -> Record<'static> {
     let usage = Usage { input: 10, output: 20, total: 30, ..Usage::default() };
     let intent = Intent { key: key(model).into(), usage, cost_nano_usd: 5, prices: 1 };
-    Record::Reserved { hold, parts: Cow::Owned(parts.to_vec()), intent: Cow::Owned(intent) }
+    Record::Reserved { hold, portions: Cow::Owned(portions.to_vec()), intent: Cow::Owned(intent) }
 }
 
-fn settled(hold: u64, parts: &[Part], output: u64) -> Record<'static> {
+fn settled(hold: u64, portions: &[Portion], output: u64) -> Record<'static> {
     let usage = Usage { output, total: output, ..Usage::default() };
     let row = Row { requests: 1, usage, ..Row::default() };
-    Record::Settled { hold, parts: Cow::Owned(parts.to_vec()), key: None, row }
+    Record::Settled { hold, portions: Cow::Owned(portions.to_vec()), key: None, row }
 }
 
 /// A batch of rows: model, requests, output tokens.
@@ -68,27 +68,27 @@ fn row_tuples(rows: &RowsByKey) -> Vec<(&str, u64, u64)> {
 fn session_records() -> Vec<Record<'static>> {
     vec![
         opened(),
-        reserved(1, &[part(lease(1), 100, 0), part(lease(2), 3, 0)], "a"),
-        reserved(2, &[part(FundingSource::Bucket(bucket()), 0, 40)], "b"),
-        settled(1, &[part(lease(1), 60, 0), part(lease(2), 3, 0)], 6),
+        reserved(1, &[portion(lease(1), 100, 0), portion(lease(2), 3, 0)], "a"),
+        reserved(2, &[portion(FundingSource::Bucket(bucket()), 0, 40)], "b"),
+        settled(1, &[portion(lease(1), 60, 0), portion(lease(2), 3, 0)], 6),
         sent(1, &[("a", 1, 6)]),
-        reserved(3, &[part(lease(1), 30, 0)], "a"),
-        settled(2, &[part(FundingSource::Bucket(bucket()), 0, 35)], 7),
+        reserved(3, &[portion(lease(1), 30, 0)], "a"),
+        settled(2, &[portion(FundingSource::Bucket(bucket()), 0, 35)], 7),
         Record::Reported { sequence: 1 },
         Record::Leased { bucket: Cow::Owned(bucket()), lease: LeaseId { index: 5, generation: 2 } },
         Record::Extended {
             hold: 3,
-            parts: Cow::Owned(vec![part(lease(1), 12, 0), part(lease(9), 1, 1)]),
+            portions: Cow::Owned(vec![portion(lease(1), 12, 0), portion(lease(9), 1, 1)]),
             usage: Usage { output: 4, total: 4, ..Usage::default() },
             cost_nano_usd: 2,
         },
-        reserved(4, &[part(lease(6), 8, 0)], "a"),
-        settled(4, &[part(lease(6), 8, 0)], 2),
+        reserved(4, &[portion(lease(6), 8, 0)], "a"),
+        settled(4, &[portion(lease(6), 8, 0)], 2),
         Record::Ended { lease: LeaseId { index: 6, generation: 1 } },
-        reserved(4, &[part(lease(2), 8, 0)], "a"),
+        reserved(4, &[portion(lease(2), 8, 0)], "a"),
         Record::Released { hold: 4 },
-        reserved(5, &[part(lease(2), 8, 0)], "a"),
-        settled(5, &[part(lease(2), 1, 0)], 1),
+        reserved(5, &[portion(lease(2), 8, 0)], "a"),
+        settled(5, &[portion(lease(2), 1, 0)], 1),
         sent(2, &[("a", 2, 3)]),
     ]
 }
@@ -129,7 +129,7 @@ fn replay_restores_written_state() {
     );
     let hold = &state.open[&3];
     assert_eq!(state.open.len(), 1, "settled and released ones are gone");
-    assert_eq!(hold.parts, [part(lease(1), 42, 0), part(lease(9), 1, 1)]);
+    assert_eq!(hold.portions, [portion(lease(1), 42, 0), portion(lease(9), 1, 1)]);
     assert_eq!((hold.intent.usage.output, hold.intent.usage.total, hold.intent.cost_nano_usd), (24, 34, 7));
     assert_eq!((state.sent, state.reported), (2, 1));
     assert_eq!(row_tuples(&state.in_flight), [("a", 2, 3)], "what was answered is gone");
@@ -237,7 +237,7 @@ fn rotation_preserves_state() {
 fn checkpoint_requires_all_chunks() {
     let mut many = state_of(&[opened()]);
     for hold in 0..1_000 {
-        many.apply(reserved(hold, &[part(lease(1), hold, 0)], "a")).expect("in order");
+        many.apply(reserved(hold, &[portion(lease(1), hold, 0)], "a")).expect("in order");
     }
     let mut bytes = Vec::new();
     Writer::begin(2, &mut bytes).checkpoint(&many, &mut bytes).expect("short");
@@ -268,12 +268,12 @@ fn frame_from_another_file_fails_checksum() {
 
 #[test]
 fn records_that_cannot_follow_are_refused_and_change_nothing() {
-    let many: Vec<_> = (0..65).map(|index| part(lease(index), 1, 0)).collect();
+    let many: Vec<_> = (0..65).map(|index| portion(lease(index), 1, 0)).collect();
     #[rustfmt::skip]
     let cases = [
         (opened(),                                       RecordOrderError::OpenedAgain),
         (reserved(3, &[], "a"),                          RecordOrderError::DuplicateReservation { hold: 3 }),
-        (reserved(8, &many, "a"),                        RecordOrderError::TooManyParts { hold: 8 }),
+        (reserved(8, &many, "a"),                        RecordOrderError::TooManyPortions { hold: 8 }),
         (settled(1, &[], 1),                             RecordOrderError::UnknownReservation { hold: 1 }), // settled before
         (Record::Released { hold: 4 },                   RecordOrderError::UnknownReservation { hold: 4 }), // released before
         (sent(1, &[]),                                   RecordOrderError::Sequence { expected: 3, got: 1 }), // answered
@@ -370,7 +370,7 @@ fn a_record_that_is_too_long_is_not_written() {
 
 #[test]
 fn huge_amounts_saturate_and_huge_frames_are_rejected() {
-    let max = [part(lease(1), u64::MAX, u64::MAX)];
+    let max = [portion(lease(1), u64::MAX, u64::MAX)];
     let records =
         [opened(), reserved(1, &max, "a"), settled(1, &max, 1), reserved(2, &max, "a"), settled(2, &max, 1)];
     let spent = state_of(&records).spent[&lease(1)];
@@ -385,10 +385,10 @@ fn huge_amounts_saturate_and_huge_frames_are_rejected() {
 
 #[test]
 fn a_first_lease_visits_only_the_reservations_that_await_one() {
-    let unleased = [part(FundingSource::Bucket(bucket()), 0, 5)];
+    let unleased = [portion(FundingSource::Bucket(bucket()), 0, 5)];
     let mut records = vec![
         opened(),
-        reserved(1, &[part(lease(1), 5, 0)], "m"),
+        reserved(1, &[portion(lease(1), 5, 0)], "m"),
         reserved(2, &unleased, "m"),
         reserved(3, &unleased, "m"),
         Record::Released { hold: 3 },
@@ -398,5 +398,5 @@ fn a_first_lease_visits_only_the_reservations_that_await_one() {
     let FundingSource::Lease(first) = lease(2) else { unreachable!() };
     records.push(Record::Leased { bucket: Cow::Owned(bucket()), lease: first });
     let state = state_of(&records);
-    assert_eq!((&state.open[&2].parts, state.unleased.len()), (&vec![part(lease(2), 0, 5)], 0));
+    assert_eq!((&state.open[&2].portions, state.unleased.len()), (&vec![portion(lease(2), 0, 5)], 0));
 }

@@ -1,9 +1,6 @@
 //! Builds the batches that a restarted node sends for its previous session, so that the ledger records every request
 //! once and the buckets get back what was not spent.
 //!
-//! A *batch* is a numbered message to the quota state. It has *rows*, which are usage totals for the ledger, and one
-//! *item* per lease, with the lease's totals. *Overrun* is spend beyond a lease.
-//!
 //! A batch of the previous session may have been applied without its response arriving, or may still be in transit and
 //! arrive after these batches. The node may also crash again during recovery. All of this is harmless, because a
 //! sequence number always has the same contents. If n is the last batch in the journal:
@@ -101,7 +98,7 @@ pub fn settle_previous_session(
 }
 
 /// The unreported rows of a journal whose quota state no longer exists, as when a regional group is lost. They are
-/// split into parts that are the same on every call.
+/// split into chunks that are the same on every call.
 ///
 /// `last_applied` is the session's last batch according to a copy of that quota state. Without it, or if the copy is
 /// out of date, the batch that was in flight is left out, because it may have been applied.
@@ -208,9 +205,9 @@ fn spent_by_source(replayed: &Replayed) -> BTreeMap<FundingSource, Spent> {
     if fault::planted(PlantedFault::JournalForgotten) {
         return spent;
     }
-    for part in replayed.state.open.values().flat_map(|open| &open.parts) {
-        let source = spent.entry(part.source.clone()).or_default();
-        *source = source.plus(part.spent);
+    for portion in replayed.state.open.values().flat_map(|open| &open.portions) {
+        let source = spent.entry(portion.source.clone()).or_default();
+        *source = source.plus(portion.spent);
     }
     spent
 }

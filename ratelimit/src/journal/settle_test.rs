@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use super::*;
 use crate::budget::{BucketName, BudgetId, Key};
 use crate::journal::frame::Writer;
-use crate::journal::record::{BootId, Intent, Opened, Part, Record};
+use crate::journal::record::{BootId, Intent, Opened, Portion, Record};
 use crate::journal::replay::replay;
 use crate::journal::sums::RowsByKey;
 use crate::quota_state::command::NodeId;
@@ -47,17 +47,17 @@ fn row(tokens: u64) -> Row {
     Row { requests: 1, usage: usage(tokens), ..Row::default() }
 }
 
-fn parts(lease: LeaseId, leased: u64) -> Cow<'static, [Part]> {
-    Cow::Owned(vec![Part { source: FundingSource::Lease(lease), spent: Spent { leased, overrun: 0 } }])
+fn portions(lease: LeaseId, leased: u64) -> Cow<'static, [Portion]> {
+    Cow::Owned(vec![Portion { source: FundingSource::Lease(lease), spent: Spent { leased, overrun: 0 } }])
 }
 
 fn reserves(hold: u64, lease: LeaseId, tokens: u64) -> Event {
     let intent = Intent { key: key("a").into(), usage: usage(tokens), cost_nano_usd: 0, prices: 0 };
-    writes(Record::Reserved { hold, parts: parts(lease, tokens), intent: Cow::Owned(intent) })
+    writes(Record::Reserved { hold, portions: portions(lease, tokens), intent: Cow::Owned(intent) })
 }
 
 fn settles(hold: u64, lease: LeaseId, tokens: u64) -> Event {
-    writes(Record::Settled { hold, parts: parts(lease, tokens), key: None, row: row(tokens) })
+    writes(Record::Settled { hold, portions: portions(lease, tokens), key: None, row: row(tokens) })
 }
 
 fn sends(sequence: u64, totals: &[(LeaseId, u64, u64)], rows: &[u64]) -> Event {
@@ -194,7 +194,7 @@ fn crash(events: &[Event]) -> Crash {
     }
     let mut state = crate::journal::JournalState::default();
     left.records.iter().for_each(|record| state.apply(record.clone()).expect("in order"));
-    let open = state.open.values().flat_map(|open| &open.parts).map(|part| part.spent.leased);
+    let open = state.open.values().flat_map(|open| &open.portions).map(|portion| portion.spent.leased);
     left.spent = open.chain(state.spent.values().map(|spent| spent.leased)).sum();
     let count = |of: fn(&Record<'_>) -> bool| left.records.iter().filter(|record| of(record)).count() as u64;
     left.requests = count(|record| matches!(record, Record::Reserved { .. }))
@@ -412,9 +412,9 @@ fn only_provably_unspent_amounts_are_returned() {
 fn spend_without_a_lease_is_reported_by_bucket() {
     let name = BucketName { budget: BudgetId(4), key: Key("bob".into()) };
     let place = FundingSource::Bucket(name.clone());
-    let parts = Cow::Owned(vec![Part { source: place, spent: Spent { leased: 0, overrun: 9 } }]);
+    let portions = Cow::Owned(vec![Portion { source: place, spent: Spent { leased: 0, overrun: 9 } }]);
     let intent = Intent { key: key("a").into(), usage: usage(9), cost_nano_usd: 0, prices: 0 };
-    let replayed = replayed(&[Record::Reserved { hold: 1, parts, intent: Cow::Owned(intent) }], BOOT);
+    let replayed = replayed(&[Record::Reserved { hold: 1, portions, intent: Cow::Owned(intent) }], BOOT);
     let state = UnfinishedSession { leases: Vec::new(), ..QuotaState::new().state };
     let (batches, ending) = settle_previous_session(&state, Some(&replayed)).expect("its journal");
     let [_, batch] = batches.as_slice() else { panic!("{batches:?}") };
@@ -428,11 +428,11 @@ fn spend_without_a_lease_is_reported_by_bucket() {
 fn batches_are_bounded_and_numbered_consecutively() {
     let mut records = Vec::new();
     for hold in 0..5_000 {
-        let Record::Settled { hold, parts, row, .. } = written(settles(hold, FIRST, 0)) else {
+        let Record::Settled { hold, portions, row, .. } = written(settles(hold, FIRST, 0)) else {
             panic!("settled")
         };
         records.push(written(reserves(hold, FIRST, 0)));
-        records.push(Record::Settled { hold, parts, key: Some(key(&hold.to_string()).into()), row });
+        records.push(Record::Settled { hold, portions, key: Some(key(&hold.to_string()).into()), row });
     }
     let state = QuotaState::new().state;
     let (batches, _) = settle_previous_session(&state, Some(&replayed(&records, BOOT))).expect("its journal");

@@ -1,14 +1,14 @@
 //! The state that results from applying journal records in order. Replay rebuilds it from a file. The writer may also
 //! maintain it, and a checkpoint is then a copy of it.
 //!
-//! `hold` is the ID of a reservation. A *row* is a usage total for the ledger, and a *funding source* is the lease or
-//! bucket that an amount was taken from. A reservation has one *part* per source. A *batch* is a numbered message that
-//! reports rows to the quota state. A *checkpoint* starts each later journal file, and is written in several *chunks*.
+//! `hold` is the ID of a reservation. A *funding source* is the lease or bucket that an amount was taken from. A
+//! reservation has one portion per source. A *checkpoint* starts each later journal file, and is written in several
+//! *chunks*.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::record::{CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Part, Record};
+use super::record::{CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Portion, Record};
 use super::sums::{OpenReservations, RowsByKey, SpentBySource, merge, sorted, subtract};
 use crate::budget::BucketName;
 use crate::fault::{self, PlantedFault};
@@ -17,7 +17,7 @@ use crate::quota_state::limits::MAX_BATCH_ROWS;
 use crate::quota_state::rows::{Row, RowKey};
 
 /// Max funding sources per reservation. Far more than the number of budgets that match one request.
-pub const MAX_PARTS: usize = 64;
+pub const MAX_PORTIONS: usize = 64;
 
 /// The accumulated state of a session's journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,8 +29,8 @@ pub struct JournalState {
     pub(super) spent: SpentBySource,
     /// The reservations that are neither settled nor released.
     pub(super) open: OpenReservations,
-    /// The IDs of the open reservations that have a part on a bucket without a lease yet. When that lease arrives, only
-    /// these reservations have to be updated.
+    /// The IDs of the open reservations that have a portion on a bucket without a lease yet. When that lease arrives,
+    /// only these reservations have to be updated.
     pub(super) unleased: BTreeSet<u64>,
     /// Settled rows that have not been sent in a batch.
     pub(super) rows: RowsByKey,
@@ -88,8 +88,8 @@ pub enum RecordOrderError {
         /// The reservation ID.
         hold: u64,
     },
-    /// The reservation has more than `MAX_PARTS` parts.
-    TooManyParts {
+    /// The reservation has more than `MAX_PORTIONS` portions.
+    TooManyPortions {
         /// The reservation ID.
         hold: u64,
     },
@@ -121,25 +121,25 @@ impl JournalState {
                 self.opened = opened;
                 self.phase = Phase::Open;
             }
-            Record::Reserved { hold, parts, intent } => {
-                self.reserve(hold, parts.into_owned(), intent.into_owned())?;
+            Record::Reserved { hold, portions, intent } => {
+                self.reserve(hold, portions.into_owned(), intent.into_owned())?;
             }
             // A deliberate bug, which only the simulator switches on.
             Record::Extended { .. } if fault::planted(PlantedFault::GrowthForgotten) => {}
-            Record::Extended { hold, parts, usage, cost_nano_usd } => {
+            Record::Extended { hold, portions, usage, cost_nano_usd } => {
                 // Work on a copy, so that an error leaves the state unchanged.
                 let mut open =
                     self.open.get(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?.clone();
-                open.parts =
-                    merge_parts(open.parts, &parts).ok_or(RecordOrderError::TooManyParts { hold })?;
+                open.portions = merge_portions(open.portions, &portions)
+                    .ok_or(RecordOrderError::TooManyPortions { hold })?;
                 open.intent.usage = open.intent.usage.plus(usage);
                 open.intent.cost_nano_usd = open.intent.cost_nano_usd.saturating_add(cost_nano_usd);
                 self.insert(hold, open);
             }
-            Record::Settled { hold, parts, key, row } => {
+            Record::Settled { hold, portions, key, row } => {
                 let open = self.remove(hold)?;
-                for part in parts.iter() {
-                    self.spend(part.clone());
+                for portion in portions.iter() {
+                    self.spend(portion.clone());
                 }
                 let key = key.unwrap_or(open.intent.key);
                 self.rows.entry(key).or_default().merge(&row);
@@ -198,7 +198,7 @@ impl JournalState {
         entries.push(CheckpointEntry::Opened(self.opened));
         entries.push(CheckpointEntry::Batches { sent: self.sent, reported: self.reported });
         for (source, spent) in sorted(&self.spent) {
-            entries.push(CheckpointEntry::Spent(Part { source: source.clone(), spent: *spent }));
+            entries.push(CheckpointEntry::Spent(Portion { source: source.clone(), spent: *spent }));
         }
         for (hold, open) in sorted(&self.open) {
             entries.push(CheckpointEntry::Hold { hold: *hold, open: open.clone() });
@@ -232,20 +232,20 @@ impl JournalState {
         }
     }
 
-    fn reserve(&mut self, hold: u64, parts: Vec<Part>, intent: Intent) -> Result<(), RecordOrderError> {
+    fn reserve(&mut self, hold: u64, portions: Vec<Portion>, intent: Intent) -> Result<(), RecordOrderError> {
         if self.open.contains_key(&hold) {
             return Err(RecordOrderError::DuplicateReservation { hold });
         }
-        // Parts with the same source must be merged. In most reservations all sources differ, so the vector is kept as
-        // it is.
+        // Portions with the same source must be merged. In most reservations all sources differ, so the vector is kept
+        // as it is.
         let is_new_source =
-            |index: usize| parts[..index].iter().all(|earlier| earlier.source != parts[index].source);
-        let parts = if parts.len() <= MAX_PARTS && (1..parts.len()).all(is_new_source) {
-            parts
+            |index: usize| portions[..index].iter().all(|earlier| earlier.source != portions[index].source);
+        let portions = if portions.len() <= MAX_PORTIONS && (1..portions.len()).all(is_new_source) {
+            portions
         } else {
-            merge_parts(Vec::new(), &parts).ok_or(RecordOrderError::TooManyParts { hold })?
+            merge_portions(Vec::new(), &portions).ok_or(RecordOrderError::TooManyPortions { hold })?
         };
-        self.insert(hold, OpenReservation { parts, intent });
+        self.insert(hold, OpenReservation { portions, intent });
         Ok(())
     }
 
@@ -266,21 +266,21 @@ impl JournalState {
         let from = FundingSource::Bucket(bucket);
         let to = FundingSource::Lease(lease);
         if let Some(spent) = self.spent.remove(&from) {
-            self.spend(Part { source: to.clone(), spent });
+            self.spend(Portion { source: to.clone(), spent });
         }
         // Update the open reservations too. One stays in `unleased` only if another of its buckets still has no lease.
         self.unleased.retain(|hold| {
             let Some(open) = self.open.get_mut(hold) else { return false };
-            for part in open.parts.iter_mut().filter(|part| part.source == from) {
-                part.source = to.clone();
+            for portion in open.portions.iter_mut().filter(|portion| portion.source == from) {
+                portion.source = to.clone();
             }
             is_unleased(open)
         });
     }
 
-    fn spend(&mut self, part: Part) {
-        let spent = self.spent.entry(part.source).or_default();
-        *spent = spent.plus(part.spent);
+    fn spend(&mut self, portion: Portion) {
+        let spent = self.spent.entry(portion.source).or_default();
+        *spent = spent.plus(portion.spent);
     }
 
     /// Moves the rows of a batch from `rows` to `in_flight`.
@@ -345,7 +345,7 @@ impl JournalState {
                 self.sent = sent;
                 self.reported = reported;
             }
-            CheckpointEntry::Spent(part) => self.spend(part),
+            CheckpointEntry::Spent(portion) => self.spend(portion),
             CheckpointEntry::Hold { hold, open } => self.insert(hold, open),
             CheckpointEntry::Row { key, row } => {
                 self.rows.insert(Arc::new(key), row);
@@ -357,18 +357,18 @@ impl JournalState {
     }
 }
 
-/// Whether a part of the reservation still awaits its first lease.
+/// Whether a portion of the reservation still awaits its first lease.
 fn is_unleased(open: &OpenReservation) -> bool {
-    open.parts.iter().any(|part| matches!(part.source, FundingSource::Bucket(_)))
+    open.portions.iter().any(|portion| matches!(portion.source, FundingSource::Bucket(_)))
 }
 
-/// Merges `more` into `parts`, with one part per source. `None` if the result has too many parts.
-fn merge_parts(mut parts: Vec<Part>, more: &[Part]) -> Option<Vec<Part>> {
+/// Merges `more` into `portions`, with one portion per source. `None` if the result has too many portions.
+fn merge_portions(mut portions: Vec<Portion>, more: &[Portion]) -> Option<Vec<Portion>> {
     for one in more {
-        match parts.iter_mut().find(|part| part.source == one.source) {
-            Some(part) => part.spent = part.spent.plus(one.spent),
-            None => parts.push(one.clone()),
+        match portions.iter_mut().find(|portion| portion.source == one.source) {
+            Some(portion) => portion.spent = portion.spent.plus(one.spent),
+            None => portions.push(one.clone()),
         }
     }
-    (parts.len() <= MAX_PARTS).then_some(parts)
+    (portions.len() <= MAX_PORTIONS).then_some(portions)
 }

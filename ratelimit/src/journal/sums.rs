@@ -1,8 +1,8 @@
 //! The maps in which the journal state keeps its totals, and arithmetic on them.
 //!
-//! A *row* is the usage of one consumer, model, backend and hour. Each settled request is added to its row, and each
-//! batch of rows that is sent to the quota state is subtracted. What remains is the unreported usage. It is a
-//! difference of sums, so it does not depend on the order in which threads settle and send.
+//! Each settled request is added to its row, and each batch of rows that is sent to the quota state is subtracted. What
+//! remains is the unreported usage. It is a difference of sums, so it does not depend on the order in which threads
+//! settle and send.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

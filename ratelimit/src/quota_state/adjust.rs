@@ -1,5 +1,5 @@
 //! Operator adjustments: credits to buckets and corrections to rows. They are stored alongside the recorded usage,
-//! which is never edited. `slot` is the index of a bucket.
+//! which is never edited.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::{Occupied, Vacant};

@@ -1,12 +1,9 @@
 //! Applies a session's batch exactly once. The sequence number is checked first and the response is stored, so a batch
 //! that is resent after a lost response or a leader change has no effect and gets the original response.
 //!
-//! A batch has one *item* per lease, with the lease's totals and a request for more, and *rows* of usage for the
-//! ledger. The totals count from the start of the lease: *settled* is spent within it, *overrun* is spent beyond it,
-//! and *returned* is given back. The holder of a share also reports what it has *refilled* by itself.
-//!
-//! A *slot* is an index into the table of leases or of buckets. `fault::planted` guards a deliberate bug, which only
-//! the simulator switches on.
+//! A batch has one *item* per lease, with the lease's totals and a request for more, and rows of usage for the ledger.
+//! The totals count from the start of the lease: *settled* is spent within it, *overrun* is spent beyond it, and
+//! *returned* is given back. The holder of a share also reports what it has *refilled* by itself.
 
 use super::QuotaState;
 use super::accounts::{BucketIndex, LeaseIndex, Recall};

@@ -1,6 +1,4 @@
 //! Ends leases, and closes buckets into their budget's history. A bucket can close only after its last lease has ended.
-//!
-//! A *slot* is the index of a bucket or a lease in its table.
 
 use super::QuotaState;
 use super::accounts::{BucketIndex, LeaseIndex, base_capacity};

@@ -1,8 +1,8 @@
 //! Commands of the replicated quota state. Each comes from an operator, a node or the clock.
 //!
-//! A *session* is a node session. A *row* is a usage total for the ledger. A *calendar* is the list of a budget's
-//! upcoming window boundaries, such as the first of each month. A *data format* is the version of the replicated data,
-//! and a command may be used only once the cluster has the format that introduced it.
+//! A *calendar* is the list of a budget's upcoming window boundaries, such as the first of each month. A *data format*
+//! is the version of the replicated data, and a command may be used only once the cluster has the format that
+//! introduced it.
 
 use serde::{Deserialize, Serialize};
 

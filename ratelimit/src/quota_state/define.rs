@@ -2,7 +2,7 @@
 //!
 //! An *override* is the limit of a single bucket, and a bucket's *rule* is its budget with that override applied. A
 //! *calendar* is the list of a budget's window boundaries. A *retired* budget is no longer configured, and is kept only
-//! for its spend. `slot` is the index of a bucket. `broadcast_terms` sends a changed budget to the regional groups.
+//! for its spend. `broadcast_terms` sends a changed budget to the regional groups.
 
 use super::QuotaState;
 use super::accounts::{BucketIndex, BudgetEntry};

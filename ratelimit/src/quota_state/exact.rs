@@ -10,8 +10,6 @@
 //!
 //! A request is thus counted at one instant between its arrival and its start. Two requests can start closer together
 //! than they were counted, by the difference between their nodes' latencies.
-//!
-//! `lease` is the index of a lease, and `slot` is the index of a bucket. To *refill* is to refill a rolling bucket.
 
 use super::QuotaState;
 use super::accounts::LeaseIndex;

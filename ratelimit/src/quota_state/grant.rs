@@ -1,13 +1,5 @@
 //! Decides how much a session is granted, or why it is denied. Grant sizes follow guided self-scheduling: the last part
 //! of a bucket is handed out in ever smaller leases, and finally only as needed.
-//!
-//! - A session is *silent* if it has stopped responding, so that its leases cannot be recalled.
-//! - A lease's *outstanding* amount is neither spent nor returned. Its *idle* part is not reserved by a request either.
-//! - A bucket's *free* amount is neither spent nor leased. Advances and other regions' reserves are *withheld* from it.
-//! - An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`).
-//! - To *refill* is to refill a rolling bucket. A *slot* is the index of a lease or of a bucket.
-//!
-//! `borrower` is set only in the quota state of a regional group.
 
 use super::QuotaState;
 use super::accounts::{BucketIndex, Lease, LeaseIndex, Recall};
@@ -19,7 +11,7 @@ use crate::unit::{Amount, MAX_AMOUNT};
 
 /// One grant is at most a holder's equal part of the free amount, divided by this number.
 /// Larger: small grants cost more round trips. Smaller: the last tokens sit unused on one node.
-const PORTIONS_PER_HOLDER: u64 = 2;
+const GRANTS_PER_HOLDER: u64 = 2;
 /// The retry time for clients when an unresponsive node holds the missing amount.
 /// Larger: they stay away after it has returned. Smaller: they retry in vain.
 pub(super) const SILENT_RETRY_MS: u64 = 5_000;
@@ -63,13 +55,13 @@ pub(super) struct Shortfall {
     is_held: bool,
 }
 
-/// The amount to grant: `want`, capped at one holder's portion of `free` unless `need` is larger. Less than `need` is
+/// The amount to grant: `want`, capped at one holder's part of `free` unless `need` is larger. Less than `need` is
 /// useless, so the result is then 0.
 pub(super) fn grant_size(request: GrantRequest, free: Amount, holders: u32) -> Amount {
-    let portion = free / (PORTIONS_PER_HOLDER * u64::from(holders.max(1)));
+    let fair_part = free / (GRANTS_PER_HOLDER * u64::from(holders.max(1)));
     let asked = request.want.max(request.need);
     // No part of an exact lease sits unused, so it needs no cap.
-    let cap = if request.is_exact { asked } else { request.need.max(portion) };
+    let cap = if request.is_exact { asked } else { request.need.max(fair_part) };
     let granted = asked.min(cap).min(free);
     if granted < request.need { 0 } else { granted }
 }

@@ -5,8 +5,8 @@
 //!  Reserve ─▶ counted as spent ─▶ Update (the provider's ID) ─▶ Settle: refund the rest, add the rows, mark the job
 //! ```
 //!
-//! A job has one *part* for each bucket that it reserves from, and is charged to the windows in which it was reserved.
-//! Every command is idempotent. `slot` is the index of a bucket, and to *refill* is to refill a rolling bucket up to now.
+//! A job has one portion for each bucket that it reserves from, and is charged to the windows in which it was reserved.
+//! Every command is idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use super::QuotaState;
 use super::accounts::BucketIndex;
 use super::command::SessionId;
 use super::legacy::OldRule;
-use super::limits::{MAX_JOB_PARTS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
+use super::limits::{MAX_JOB_PORTIONS, MAX_OPEN_JOBS, MAX_SETTLED_JOBS, MAX_TASK_BYTES};
 use super::outcome::{LeaseNotification, Rejected};
 use super::rows::{Row, RowKey};
 use crate::budget::{BucketName, Enforcement};
@@ -39,7 +39,7 @@ pub enum JobCommand {
         /// The job.
         id: JobId,
         /// The buckets, each at most once, and the max cost in each.
-        parts: Vec<(BucketName, Amount)>,
+        portions: Vec<(BucketName, Amount)>,
         /// See [`Job::task`].
         task: String,
     },
@@ -54,7 +54,7 @@ pub enum JobCommand {
     Settle {
         /// The job.
         id: JobId,
-        /// The cost of each part, in order. A missing part costs nothing.
+        /// The cost of each portion, in order. A missing portion costs nothing.
         actual: Vec<Amount>,
         /// The usage.
         rows: Vec<(RowKey, Row)>,
@@ -69,14 +69,14 @@ pub struct Job {
     /// When the job was reserved.
     pub at: Timestamp,
     /// What is reserved.
-    pub parts: Vec<JobPart>,
+    pub portions: Vec<JobPortion>,
     /// What another node needs to finish the job. The quota state does not read it.
     pub task: String,
 }
 
 /// What a job has reserved from one bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobPart {
+pub struct JobPortion {
     /// The bucket.
     pub bucket: BucketName,
     /// The start of the bucket's window.
@@ -136,19 +136,19 @@ impl QuotaState {
 
         match command {
             JobCommand::Reserve { .. } if self.jobs.open.contains_key(id) => {}
-            JobCommand::Reserve { parts, task, .. } => {
-                let parts = self.reserve_parts(parts, notifications)?;
-                self.jobs.open.insert(*id, Job { at: self.now, parts, task: task.clone() });
+            JobCommand::Reserve { portions, task, .. } => {
+                let portions = self.reserve_portions(portions, notifications)?;
+                self.jobs.open.insert(*id, Job { at: self.now, portions, task: task.clone() });
             }
             JobCommand::Update { task, .. } => {
                 self.jobs.open.entry(*id).and_modify(|job| job.task.clone_from(task));
             }
             JobCommand::Settle { actual, rows, receipt: (receipt, keep_ms), .. } => {
                 if let Some(job) = self.jobs.open.remove(id) {
-                    for (index, part) in job.parts.iter().enumerate() {
+                    for (index, portion) in job.portions.iter().enumerate() {
                         let actual = actual.get(index).copied().unwrap_or(0);
-                        self.refund(part, part.amount.saturating_sub(actual), job.at, notifications);
-                        self.charge_excess(part, actual.saturating_sub(part.amount), notifications);
+                        self.refund(portion, portion.amount.saturating_sub(actual), job.at, notifications);
+                        self.charge_excess(portion, actual.saturating_sub(portion.amount), notifications);
                     }
                     for (key, row) in rows {
                         self.record_row(key, row);
@@ -163,22 +163,22 @@ impl QuotaState {
     }
 
     /// Counts each amount as spent in the current window of its bucket, or none of them.
-    fn reserve_parts(
+    fn reserve_portions(
         &mut self,
-        parts: &[(BucketName, Amount)],
+        portions: &[(BucketName, Amount)],
         notifications: &mut Vec<LeaseNotification>,
-    ) -> Result<Vec<JobPart>, Rejected> {
-        let names: BTreeSet<_> = parts.iter().map(|(name, _)| name).collect();
-        if names.len() != parts.len() || parts.len() > MAX_JOB_PARTS {
-            return Err(Rejected::invalid("parts", format!("at most {MAX_JOB_PARTS} distinct buckets")));
+    ) -> Result<Vec<JobPortion>, Rejected> {
+        let names: BTreeSet<_> = portions.iter().map(|(name, _)| name).collect();
+        if names.len() != portions.len() || portions.len() > MAX_JOB_PORTIONS {
+            return Err(Rejected::invalid("parts", format!("at most {MAX_JOB_PORTIONS} distinct buckets")));
         }
         if self.jobs.open.len() >= MAX_OPEN_JOBS {
             return Err(Rejected::full("running batches and background responses", MAX_OPEN_JOBS));
         }
 
         let mut buckets = Vec::new();
-        let opened = self.open_job_buckets(parts, &mut buckets);
-        let funded = opened.and_then(|()| self.check_funds(&buckets, parts, notifications));
+        let opened = self.open_job_buckets(portions, &mut buckets);
+        let funded = opened.and_then(|()| self.check_funds(&buckets, portions, notifications));
         if let Err(rejected) = funded {
             // Close the buckets that were opened in vain, unless regional groups still have to return their advances.
             for bucket_index in buckets {
@@ -190,24 +190,25 @@ impl QuotaState {
         }
 
         let mut reserved = Vec::new();
-        for (bucket_index, (bucket, amount)) in buckets.into_iter().zip(parts) {
+        for (bucket_index, (bucket, amount)) in buckets.into_iter().zip(portions) {
             self.accounts.charge(bucket_index, *amount);
             self.touch_shared_session(bucket_index);
             let start = self.accounts[bucket_index].window.start;
-            reserved.push(JobPart { bucket: bucket.clone(), start, amount: *amount });
+            reserved.push(JobPortion { bucket: bucket.clone(), start, amount: *amount });
             self.send_availability(bucket_index);
             self.close_if_over(bucket_index);
         }
         Ok(reserved)
     }
 
-    /// Finds or opens the bucket of each part, and adds it to `buckets`. After an error, `buckets` has the buckets so far.
+    /// Finds or opens the bucket of each portion, and adds it to `buckets`. After an error, `buckets` has the buckets
+    /// so far.
     fn open_job_buckets(
         &mut self,
-        parts: &[(BucketName, Amount)],
+        portions: &[(BucketName, Amount)],
         buckets: &mut Vec<BucketIndex>,
     ) -> Result<(), Rejected> {
-        for (name, _) in parts {
+        for (name, _) in portions {
             buckets.push(self.current_bucket(name)?);
         }
         Ok(())
@@ -217,12 +218,12 @@ impl QuotaState {
     fn check_funds(
         &mut self,
         buckets: &[BucketIndex],
-        parts: &[(BucketName, Amount)],
+        portions: &[(BucketName, Amount)],
         notifications: &mut Vec<LeaseNotification>,
     ) -> Result<(), Rejected> {
-        // The index and the bucket of each part that must wait for a recall.
+        // The index and the bucket of each portion that must wait for a recall.
         let mut leased = Vec::new();
-        for (part, (&bucket_index, (name, amount))) in (0..).zip(buckets.iter().zip(parts)) {
+        for (portion, (&bucket_index, (name, amount))) in (0..).zip(buckets.iter().zip(portions)) {
             self.refill(bucket_index);
             let is_shadow = self.accounts.budgets[&name.budget].budget.enforcement == Enforcement::Shadow;
             let bucket = &self.accounts[bucket_index];
@@ -234,36 +235,36 @@ impl QuotaState {
                 - withheld.reserved_unspent;
             // A shadow budget never refuses. `is_leased` tells the caller that a recall may free the amount.
             if *amount > bucket.grantable(if is_shadow { i128::MAX } else { at_best }) {
-                return Err(Rejected::Unfunded { part, is_leased: false });
+                return Err(Rejected::Unfunded { portion, is_leased: false });
             }
             if !is_shadow && *amount > self.grantable(bucket_index, NO_SESSION) {
-                leased.push((part, bucket_index));
+                leased.push((portion, bucket_index));
             }
         }
         for (_, bucket_index) in &leased {
             self.recall(*bucket_index, None, notifications);
         }
         match leased.first() {
-            Some(&(part, _)) => Err(Rejected::Unfunded { part, is_leased: true }),
+            Some(&(portion, _)) => Err(Rejected::Unfunded { portion, is_leased: true }),
             None => Ok(()),
         }
     }
 
-    /// Refunds `unused` to the window from which `part` was reserved. `at` is the time of the reservation.
+    /// Refunds `unused` to the window from which `portion` was reserved. `at` is the time of the reservation.
     fn refund(
         &mut self,
-        part: &JobPart,
+        portion: &JobPortion,
         unused: Amount,
         at: Timestamp,
         notifications: &mut Vec<LeaseNotification>,
     ) {
-        let bucket = self.accounts.find(&part.bucket, part.start);
-        let Some(entry) = self.accounts.budgets.get_mut(&part.bucket.budget) else { return };
+        let bucket = self.accounts.find(&portion.bucket, portion.start);
+        let Some(entry) = self.accounts.budgets.get_mut(&portion.bucket.budget) else { return };
         let Some(bucket) = bucket else {
             // The bucket has closed, so correct the budget's history. A rolling bucket needs no refund, because it
             // closed when it was full again.
             if !matches!(entry.budget.window, Window::Rolling(_)) {
-                entry.refund_closed(part.start, unused);
+                entry.refund_closed(portion.start, unused);
             }
             return;
         };
@@ -271,13 +272,13 @@ impl QuotaState {
         let refund = if let Window::Rolling(rolling) = &entry.budget.window {
             // What has been refilled since `at` is not returned a second time, and the refund does not fill the bucket
             // beyond its capacity.
-            let limit = entry.rule(&part.bucket.key).limit;
+            let limit = entry.rule(&portion.bucket.key).limit;
             let refilled =
                 rolling.refill(limit, &mut RefillProgress { upto: at, remainder: 0 }, self.now, unused);
             self.refill(bucket);
             (unused - refilled).min(self.accounts[bucket].missing(self.accounts.rule_of(bucket)))
         } else {
-            self.refund_if_reopened(bucket, part, unused);
+            self.refund_if_reopened(bucket, portion, unused);
             unused
         };
         self.accounts.refund(bucket, refund);
@@ -288,22 +289,29 @@ impl QuotaState {
 
     /// Refunds to the window's closed total the part of `unused` that exceeds the open bucket's spend. There is such a
     /// part if the bucket was closed, and then reopened because a regional group reported spend late.
-    fn refund_if_reopened(&mut self, bucket: BucketIndex, part: &JobPart, unused: Amount) {
+    fn refund_if_reopened(&mut self, bucket: BucketIndex, portion: &JobPortion, unused: Amount) {
         let beyond_bucket = unused.saturating_sub(self.accounts.refundable(bucket));
         if !self.behavior.has(OldRule::LateRefundsDropped)
-            && let Some(entry) = self.accounts.budgets.get_mut(&part.bucket.budget)
+            && let Some(entry) = self.accounts.budgets.get_mut(&portion.bucket.budget)
         {
-            entry.refund_closed(part.start, beyond_bucket);
+            entry.refund_closed(portion.start, beyond_bucket);
         }
     }
 
     /// Charges what a job cost beyond its reservation, as a debt if necessary.
-    fn charge_excess(&mut self, part: &JobPart, excess: Amount, notifications: &mut Vec<LeaseNotification>) {
+    fn charge_excess(
+        &mut self,
+        portion: &JobPortion,
+        excess: Amount,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
         if excess == 0 {
             return;
         }
-        let bucket =
-            self.accounts.find(&part.bucket, part.start).or_else(|| self.bucket_to_charge(&part.bucket).ok());
+        let bucket = self
+            .accounts
+            .find(&portion.bucket, portion.start)
+            .or_else(|| self.bucket_to_charge(&portion.bucket).ok());
         let Some(bucket) = bucket else { return };
         self.refill(bucket);
         self.accounts.overdraw(bucket, excess);

@@ -29,7 +29,8 @@ pub enum OldRule {
     SharedSessionsNotRenewed,
     /// The shares of a limit on requests are divided together with their margins.
     MarginsNotLast,
-    /// Top-ups are inferred from the log of adjustments, and the suffix of an adjustment's ID counts towards its length.
+    /// Top-ups are inferred from the log of adjustments, and the suffix of an adjustment's ID counts towards its
+    /// length.
     TopUpsNotKept,
 }
 
@@ -73,9 +74,9 @@ impl QuotaState {
         self.rules.is_none()
     }
 
-    /// Fits a rolling bucket to its new capacity under [`OldRule::ResizeKeepsContent`]. The bucket keeps its unspent amount, and
-    /// only loses what exceeds a lower capacity. That amount follows the capacity only if the bucket's own override has
-    /// changed.
+    /// Fits a rolling bucket to its new capacity under [`OldRule::ResizeKeepsContent`]. The bucket keeps its unspent
+    /// amount, and only loses what exceeds a lower capacity. That amount follows the capacity only if the bucket's own
+    /// override has changed.
     pub(super) fn resize_keeping_content(
         &mut self,
         bucket_index: BucketIndex,

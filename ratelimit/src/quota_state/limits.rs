@@ -36,6 +36,6 @@ pub const MAX_OPEN_JOBS: usize = 20_000;
 /// Max receipts of settled jobs. Those that expire first are dropped.
 pub const MAX_SETTLED_JOBS: usize = 100_000;
 /// Max buckets that one job reserves from.
-pub const MAX_JOB_PARTS: usize = 256;
+pub const MAX_JOB_PORTIONS: usize = 256;
 /// Max length of a job's task or receipt.
 pub const MAX_TASK_BYTES: usize = 32 << 10;

@@ -12,14 +12,7 @@
 //! its refund back. Spend beyond a lease (an *overrun*) goes straight from free to spent. A timeout never frees an
 //! amount.
 //!
-//! # Terms
-//!
-//! - A *slot* is the index of a bucket or a lease in its table.
-//! - An *item* is the entry for one lease in a node's batch. A *row* is a usage total for the ledger.
-//! - A bucket's *rule* is its budget, with the bucket's override applied.
-//! - To *refill* is to refill a rolling bucket.
-//! - A session that has stopped responding is *silent*, and is then *fenced*: no request waits for its leases.
-//! - To *forfeit* a lease is to count its balance as spent, because its holder will never report.
+//! A bucket's *rule* is its budget, with the bucket's override applied.
 
 mod accounts;
 mod adjust;

@@ -10,9 +10,8 @@
 //! | `bucket_ahead` | one of the next few, for windows that are too short for a round trip |
 //! | `bucket_to_charge` | the current one, or a provisional one if that is unknown |
 //!
-//! These functions return a *slot*: the index of the bucket in its table. A budget's windows come from its *calendar*,
-//! a finite list of boundaries such as the first of each month. If the calendar runs out before the leader extends it,
-//! the current window is unknown.
+//! A budget's windows come from its *calendar*, a finite list of boundaries such as the first of each month. If the
+//! calendar runs out before the leader extends it, the current window is unknown.
 
 use super::QuotaState;
 use super::accounts::BucketIndex;

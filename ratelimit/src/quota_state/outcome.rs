@@ -1,8 +1,7 @@
 //! Results of quota state commands. A denial is a normal result, not a failure of the quota state.
 //!
-//! A *session* is a node session. It sends numbered *batches*, which have one *item* per lease and *rows* of usage for
-//! the ledger. An item reports the lease's totals, and may state a *need*: the amount that a request is waiting for.
-//! *Overrun* is spend beyond a lease. A *data format* is the version of the replicated data.
+//! An item reports the lease's totals, and may state a *need*: the amount that a request is waiting for. A *data
+//! format* is the version of the replicated data.
 
 use serde::{Deserialize, Serialize};
 
@@ -250,7 +249,7 @@ pub enum Rejected {
     #[error("a budget cannot pay for the job")]
     Unfunded {
         /// Which of the job's buckets cannot pay, as an index into the job's parts.
-        part: u32,
+        portion: u32,
         /// Leases hold the missing amount. They have been recalled, so a retry may succeed.
         is_leased: bool,
     },

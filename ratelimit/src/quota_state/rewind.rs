@@ -4,7 +4,7 @@
 //! the spend of the open windows that now lie in the future. Leases on those future windows are forfeited, because
 //! their holders would otherwise go on spending them.
 //!
-//! A *calendar* is the list of a budget's window boundaries. A `slot` is the index of a bucket or a lease.
+//! A *calendar* is the list of a budget's window boundaries.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,12 +1,8 @@
-//! Node sessions: which node processes may hold leases, and the last batch of each. A *batch* is a node's message to
-//! the leader, with its spend and its lease requests. A regional group has a session too.
+//! Node sessions: which node processes may hold leases, and the last batch of each. A regional group has a session too.
 //!
 //! A silent session's leases cannot simply be given to others, because its process may have spent them. They stay
 //! *outstanding*, that is, neither spent nor free, until they are reported or *forfeited*, which counts them as spent.
 //! An operator can *forget* a node that is gone for good, which forfeits its leases.
-//!
-//! A `slot` is the index of a lease in the quota state. `fault::planted` guards deliberate bugs that test the
-//! simulator. It is always false in production.
 
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@
 //! sending would keep that bucket open and exhausted. It is therefore *renewed* once it has spent nothing for the idle
 //! timeout. Nodes still have leases on it then, so its spend is cleared instead of the bucket being closed.
 //!
-//! The timeout is the bucket's scheduled check, which `tick` runs. `slot` is the index of a bucket.
+//! The timeout is the bucket's scheduled check, which `tick` runs.
 
 use super::QuotaState;
 use super::accounts::BucketIndex;

@@ -1,8 +1,8 @@
 //! Time-driven maintenance: closes windows, marks unresponsive sessions as fenced, carries debts forward and rolls up
 //! old rows. It never frees an amount that a node may have spent.
 //!
-//! A *check* is a scheduled visit to one bucket, which closes the bucket if it is over. `slot` is the index of a
-//! bucket. An unresponsive node session is *fenced*: requests no longer wait for its leases.
+//! A *check* is a scheduled visit to one bucket, which closes the bucket if it is over. An unresponsive node session is
+//! *fenced*: requests no longer wait for its leases.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -53,8 +53,8 @@ impl QuotaState {
     /// Whether a job will settle into the bucket. `with_jobs` caches all such buckets for one tick.
     fn has_job(&self, bucket: BucketIndex, with_jobs: &OnceCell<BTreeSet<BucketIndex>>) -> bool {
         let reserved = || {
-            let parts = self.jobs.open.values().flat_map(|job| &job.parts);
-            parts.filter_map(|part| self.accounts.find(&part.bucket, part.start)).collect()
+            let portions = self.jobs.open.values().flat_map(|job| &job.portions);
+            portions.filter_map(|portion| self.accounts.find(&portion.bucket, portion.start)).collect()
         };
         with_jobs.get_or_init(reserved).contains(&bucket)
     }

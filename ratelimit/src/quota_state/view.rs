@@ -1,9 +1,7 @@
 //! Read-only views of the quota state's budgets, buckets, leases and sessions.
 //!
-//! A `slot` is the index of a bucket or a lease in the quota state. A *session* is a node session. A lease's
-//! *outstanding* amount is what its holder has neither reported as spent nor returned. If a session is lost, that
-//! amount is *forfeited*, which counts it as spent. A budget is *listed* if users can see it: it is neither retired
-//! from the configuration nor an internal one for a provider's capacity.
+//! A budget is *listed* if users can see it: it is neither retired from the configuration nor an internal one for a
+//! provider's capacity.
 
 use std::ops::{Bound, Range};
 

@@ -12,8 +12,6 @@
 //! An extension is requested when the reservation no longer covers the generated tokens plus the lead. Each refusal
 //! halves the lead, so that the next request is smaller, and each grant doubles it again. The response is truncated
 //! when the reservation does not cover the generated tokens and even the smallest extension was refused.
-//!
-//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
 
 use crate::fault::{self, PlantedFault};
 use crate::time::NodeTime;

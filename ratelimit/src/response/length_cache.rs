@@ -7,13 +7,13 @@ use crate::wallet::sync::{AtomicU64, Ordering};
 
 /// Cache entries, shared by all models.
 /// Larger: it takes more memory. Smaller: consumers replace each other's entries.
-const SLOTS: usize = 4_096;
+const CELLS: usize = 4_096;
 /// Samples needed before an entry is used.
 /// Larger: more requests use the model's figures instead. Smaller: one response sizes the next.
 const MIN_SAMPLES: u64 = 2;
 /// The highest sample count, which is also the mask of its 8 bits.
 const MAX_SAMPLES: u64 = 255;
-/// The positions of the tag and the sample count within a slot.
+/// The positions of the tag and the sample count within a cell.
 const TAG_SHIFT: u32 = 40;
 const SAMPLES_SHIFT: u32 = 32;
 /// 2^64 divided by the golden ratio, the multiplier of Fibonacci hashing.
@@ -22,8 +22,8 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 /// A lock-free cache of the longest recent response for each model and request size.
 #[derive(Debug)]
 pub struct LengthCache {
-    /// Each slot packs a hash tag (24 bits), a sample count (8 bits) and the max token count (32 bits).
-    slots: [AtomicU64; SLOTS],
+    /// Each cell packs a hash tag (24 bits), a sample count (8 bits) and the max token count (32 bits).
+    cells: [AtomicU64; CELLS],
 }
 
 /// What the cache knows about one model and request size.
@@ -35,15 +35,15 @@ struct Entry {
 }
 
 /// The place of one model and request size in the cache.
-struct Slot<'a> {
+struct Cell<'a> {
     packed: &'a AtomicU64,
-    /// Distinguishes the entry from others that map to the same slot.
+    /// Distinguishes the entry from others that map to the same cell.
     tag: u64,
 }
 
 impl Default for LengthCache {
     fn default() -> Self {
-        Self { slots: array::from_fn(|_| AtomicU64::new(0)) }
+        Self { cells: array::from_fn(|_| AtomicU64::new(0)) }
     }
 }
 
@@ -51,14 +51,14 @@ impl LengthCache {
     /// Records that a request of `bytes` bytes to `model` produced `tokens` output tokens. `model` is a number that
     /// identifies the model.
     pub fn record(&self, model: u64, bytes: u64, tokens: u64) {
-        let slot = self.find(model, bytes);
-        let before = slot.load().unwrap_or_default();
+        let cell = self.find(model, bytes);
+        let before = cell.load().unwrap_or_default();
 
         // Keep the maximum, but let it decay by an eighth with each response, so that one outlier is forgotten.
         let decayed = before.longest - before.longest / 8;
         let longest = tokens.min(u64::from(u32::MAX)).max(decayed);
         let samples = (before.samples + 1).min(MAX_SAMPLES);
-        slot.store(&Entry { samples, longest });
+        cell.store(&Entry { samples, longest });
     }
 
     /// The longest recent response to requests of this size, in tokens. `None` if there are too few samples.
@@ -70,17 +70,17 @@ impl LengthCache {
         Some(entry.longest)
     }
 
-    fn find(&self, model: u64, bytes: u64) -> Slot<'_> {
+    fn find(&self, model: u64, bytes: u64) -> Cell<'_> {
         let hash = (model ^ size_class(bytes)).wrapping_mul(HASH_MULTIPLIER);
         // The index comes from bits 8 to 39 of the hash, so it is independent of the tag in bits 40 to 63.
         let index_bits = (hash >> 8) & u64::from(u32::MAX);
-        let index = usize::try_from(index_bits).unwrap_or_default() % SLOTS;
-        Slot { packed: &self.slots[index], tag: hash >> TAG_SHIFT }
+        let index = usize::try_from(index_bits).unwrap_or_default() % CELLS;
+        Cell { packed: &self.cells[index], tag: hash >> TAG_SHIFT }
     }
 }
 
-impl Slot<'_> {
-    /// The slot's entry. `None` if it has another tag.
+impl Cell<'_> {
+    /// The cell's entry. `None` if it has another tag.
     fn load(&self) -> Option<Entry> {
         let packed = self.packed.load(Ordering::Relaxed);
         if packed >> TAG_SHIFT != self.tag {

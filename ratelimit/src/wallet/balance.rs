@@ -10,11 +10,9 @@
 //! it. Only the reporter (the part of the wallet that talks to the leader) writes `granted` and `withdrawn`. Any thread
 //! may write the other counters.
 //!
-//! A balance has two such accounts. One is the lease. The other is the *allowance*, which is what a budget that is not
-//! strict lets a node spend without a lease. The *first waiter* is the oldest request that is waiting for this balance
-//! to grow. Part of each grant is set aside for it, so that new requests cannot starve it.
-//!
-//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
+//! A balance has two such accounts. One is the lease. The other is the allowance. The *first waiter* is the oldest
+//! request that is waiting for this balance to grow. Part of each grant is set aside for it, so that new requests
+//! cannot starve it.
 
 use super::sync::{AtomicBool, AtomicU64, Ordering};
 use crate::fault::{self, PlantedFault};
@@ -32,7 +30,7 @@ pub struct Account {
 
 /// A reading of an account's counters. It is not atomic while other threads update them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Parts {
+pub struct Counters {
     /// Total granted.
     pub granted: Amount,
     /// Total withdrawn.
@@ -43,7 +41,7 @@ pub struct Parts {
     pub avail: Amount,
 }
 
-impl Parts {
+impl Counters {
     /// The amount currently reserved. `None` if the other counters exceed `granted`.
     pub fn held(&self) -> Option<Amount> {
         self.granted.checked_sub(self.withdrawn)?.checked_sub(self.spent)?.checked_sub(self.avail)
@@ -120,8 +118,8 @@ impl Account {
     }
 
     /// Reads all counters.
-    pub fn parts(&self) -> Parts {
-        Parts {
+    pub fn counters(&self) -> Counters {
+        Counters {
             granted: self.granted.load(Ordering::Acquire),
             withdrawn: self.withdrawn(),
             spent: self.spent(),

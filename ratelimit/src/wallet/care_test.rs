@@ -156,7 +156,7 @@ fn local_bucket_is_kept_while_its_lease_request_is_in_flight() {
     let wallet = Arc::clone(&pair.wallets[0]);
     let first = wallet.local_bucket(&named("first"), &terms(Enforcement::Strict)).unwrap();
     let Enqueued::Pending(ticket) =
-        wallet.enqueue(&[Part { local_bucket: &first, amount: 5 }], NodeTime(9_000), pair.now())
+        wallet.enqueue(&[Portion { local_bucket: &first, amount: 5 }], NodeTime(9_000), pair.now())
     else {
         panic!("nothing is leased yet")
     };
@@ -235,8 +235,8 @@ fn shadow_allowance_survives_repeated_mode_changes() {
 #[test]
 fn system_suspend_does_not_inflate_the_retry_delay() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
-    let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 1 }];
-    assert!(matches!(pair.wallets[0].enqueue(&parts, NodeTime(9_000), pair.now()), Enqueued::Pending(_)));
+    let portions = [Portion { local_bucket: &pair.local_buckets[0], amount: 1 }];
+    assert!(matches!(pair.wallets[0].enqueue(&portions, NodeTime(9_000), pair.now()), Enqueued::Pending(_)));
     let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
     let response = pair.respond(batch);
     pair.now += 8 * 60 * 60 * 1_000;
@@ -271,8 +271,8 @@ fn covered_overrun_restores_the_allowance() {
     pair.deliver();
     let asked = |pair: &mut Pair| {
         for _ in 0..24 {
-            let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 50 }];
-            drop(pair.wallets[0].enqueue(&parts, pair.now().plus(100), pair.now()));
+            let portions = [Portion { local_bucket: &pair.local_buckets[0], amount: 50 }];
+            drop(pair.wallets[0].enqueue(&portions, pair.now().plus(100), pair.now()));
             drop(pair.advance(500));
         }
     };

@@ -1,7 +1,6 @@
 //! Caches the leader's denials with the amounts denied, so that repeated requests need no round trip.
 //!
-//! A *need* is the part of a request's amount that the node does not have. A request for 50 on a node that has 40 has a
-//! need of 10. Three rules apply a cached denial to other requests:
+//! A request for 50 on a node that has 40 has a need of 10. Three rules apply a cached denial to other requests:
 //!
 //! - If a need of 10 was denied, a need of 20 is denied too, but possibly for a more permanent reason. The cache
 //!   answers only if it is sure of the reason, because the client's response depends on it.

@@ -4,15 +4,14 @@
 //! A provider keeps generating while the cluster stalls, so a stream cannot wait for a lease. The amount is leased but
 //! not reserved: other requests may use it, and the leader recalls it if another node needs it.
 //!
-//! The *reporter* is the part of the wallet that talks to the leader. To *restock* is to ask the leader for more before
-//! any request has to wait.
+//! To *restock* is to ask the leader for more before any request has to wait.
 
 use std::sync::Arc;
 // These are the standard atomics, not those of `super::sync` that the model checker (loom) can replace. Their values
 // never decide whether an amount may be spent.
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::local_bucket::{LocalBucket, Part};
+use super::local_bucket::{LocalBucket, Portion};
 use crate::budget::Enforcement;
 use crate::time::NodeTime;
 use crate::unit::Amount;
@@ -29,35 +28,35 @@ const MISSING_DIVISOR: u64 = 4;
 #[must_use = "dropping it withdraws the expectation"]
 #[derive(Debug)]
 pub struct ExpectedGrowth {
-    parts: Vec<ExpectedPart>,
+    portions: Vec<ExpectedPortion>,
 }
 
 /// The amount that a stream is expected to reserve from one local bucket.
 #[derive(Debug)]
-struct ExpectedPart {
+struct ExpectedPortion {
     local_bucket: Arc<LocalBucket>,
     amount: Amount,
 }
 
 impl ExpectedGrowth {
     /// Announces the amounts to their local buckets.
-    pub fn new<'a>(parts: impl IntoIterator<Item = Part<'a>>) -> Self {
+    pub fn new<'a>(portions: impl IntoIterator<Item = Portion<'a>>) -> Self {
         let mut expected = Vec::new();
-        for Part { local_bucket, amount } in parts {
+        for Portion { local_bucket, amount } in portions {
             let amount = amount.min(local_bucket.max_for_streams());
             if amount > 0 {
                 local_bucket.streams.expected.fetch_add(amount, Ordering::Relaxed);
-                expected.push(ExpectedPart { local_bucket: Arc::clone(local_bucket), amount });
+                expected.push(ExpectedPortion { local_bucket: Arc::clone(local_bucket), amount });
             }
         }
-        Self { parts: expected }
+        Self { portions: expected }
     }
 
     /// Asks for more wherever a lease is too small for the streams. Returns false if the stream should wait for that,
     /// which is the case only for a strict budget. Other budgets let a node spend beyond its lease.
     pub fn request_leases(&self, now: NodeTime) -> bool {
         let mut may_start = true;
-        for ExpectedPart { local_bucket, .. } in &self.parts {
+        for ExpectedPortion { local_bucket, .. } in &self.portions {
             let is_restocking = local_bucket.restock_for_streams(now);
             if is_restocking && local_bucket.terms().enforcement == Enforcement::Strict {
                 may_start = false;
@@ -69,7 +68,7 @@ impl ExpectedGrowth {
 
 impl Drop for ExpectedGrowth {
     fn drop(&mut self) {
-        for ExpectedPart { local_bucket, amount } in &self.parts {
+        for ExpectedPortion { local_bucket, amount } in &self.portions {
             local_bucket.streams.expected.fetch_sub(*amount, Ordering::Relaxed);
         }
     }

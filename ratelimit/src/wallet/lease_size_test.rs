@@ -1,7 +1,7 @@
 //! The size of a lease, which is what the loss of its node costs.
 
 use super::pair_test::{Pair, budget, minute, row};
-use super::{ExpectedGrowth, Part};
+use super::{ExpectedGrowth, Portion};
 use crate::budget::Enforcement;
 use crate::unit::Amount;
 use crate::window::{Rolling, Window};
@@ -100,7 +100,7 @@ fn a_busy_node_holds_seconds_of_its_spending_and_outlasts_an_election() {
 
 /// Announces a stream at the first node, and waits until it may start.
 fn expect_stream(pair: &mut Pair, amount: Amount) -> ExpectedGrowth {
-    let growth = ExpectedGrowth::new([Part { local_bucket: &pair.local_buckets[0], amount }]);
+    let growth = ExpectedGrowth::new([Portion { local_bucket: &pair.local_buckets[0], amount }]);
     for _ in 0..3 {
         if growth.request_leases(pair.now()) {
             return growth;

@@ -1,7 +1,6 @@
 //! Records how much of a lease requests really use, so that the unneeded part can be returned.
 //!
-//! Requests write these statistics without a lock. The *reporter*, the part of the wallet that talks to the leader,
-//! reads them periodically to size and shrink the lease.
+//! Requests write these statistics without a lock. The reporter reads them periodically to size and shrink the lease.
 
 // These values never decide whether an amount may be spent, so the model checker need not track them.
 use std::sync::atomic::{AtomicU64, Ordering};

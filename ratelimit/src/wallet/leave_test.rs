@@ -15,7 +15,7 @@ fn drain_waits_for_every_request_row() {
     let mut absorbing = pair.acquire(0, 10).expect("plenty");
     absorbing.merge(pair.acquire(0, 10).expect("plenty"));
     let _ = wallet
-        .reserve(&[Part { local_bucket: &pair.local_buckets[0], amount: 5_000 }], pair.now())
+        .reserve(&[Portion { local_bucket: &pair.local_buckets[0], amount: 5_000 }], pair.now())
         .unwrap_err();
     drop(wallet.drain(pair.now()));
     let mut pass = || (0..5).for_each(|_| drop(pair.advance(10)));

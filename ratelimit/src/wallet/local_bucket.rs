@@ -1,10 +1,7 @@
 //! A local bucket: a node's current lease on one bucket, and the leader's cached denials for that bucket. The lease is
 //! replaced when the window ends. Callers keep a consumer's local buckets, so that a request needs no lookup.
 //!
-//! The *reporter* is the part of the wallet that talks to the leader. An *allowance* is what a budget that is not
-//! strict lets a node spend without a lease. A *balance* holds the counters of one lease and of the allowance.
-//!
-//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
+//! A *balance* holds the counters of one lease and of the allowance.
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -84,7 +81,7 @@ impl Terms {
 
 /// The amount that a request needs from one local bucket.
 #[derive(Clone, Copy, Debug)]
-pub struct Part<'a> {
+pub struct Portion<'a> {
     /// The local bucket.
     pub local_bucket: &'a Arc<LocalBucket>,
     /// The amount in the budget's unit. At least 1 is reserved, because a lease may be closed as soon as nothing is
@@ -208,8 +205,8 @@ impl LocalBucket {
 
     /// The size of the current lease, including what was spent.
     pub fn leased(&self) -> Amount {
-        let parts = self.current.load().balance.lease.parts();
-        parts.granted.saturating_sub(parts.withdrawn)
+        let counters = self.current.load().balance.lease.counters();
+        counters.granted.saturating_sub(counters.withdrawn)
     }
 
     /// Like [`LocalBucket::leased`], but 0 outside the lease's window.
@@ -234,7 +231,7 @@ impl LocalBucket {
     /// The ID of the current lease, and the total of the grants that have arrived. `None` outside the lease's window.
     pub fn lease_granted(&self, now: NodeTime) -> Option<(LeaseId, Amount)> {
         let current = self.current.load();
-        let granted = current.balance.lease.parts().granted;
+        let granted = current.balance.lease.counters().granted;
         let id = current.id_if_open(now)?;
         Some((id, granted))
     }
@@ -256,7 +253,7 @@ impl LocalBucket {
 
     /// Whether running requests have reserved part of the current lease.
     pub fn is_held(&self) -> bool {
-        self.current.load().balance.lease.parts().held().is_some_and(|held| held > 0)
+        self.current.load().balance.lease.counters().held().is_some_and(|held| held > 0)
     }
 
     pub(super) fn set_terms(&self, terms: &Terms) {
@@ -301,8 +298,8 @@ impl LocalBucket {
             return RefusalReason::Unreachable;
         }
         let available = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };
-        // The need is the part that the lease lacks. If the leader has recently denied such a need, that denial is the
-        // reason. Otherwise the leader must be asked.
+        // The need is the amount that the lease lacks. If the leader has recently denied such a need, that denial is
+        // the reason. Otherwise the leader must be asked.
         let query = DenialQuery { amount, need: amount.saturating_sub(available) };
         match self.denied(query, now) {
             None => RefusalReason::NeedsLease,

@@ -10,10 +10,6 @@
 //!                       Batch ──────▶ leader
 //! ```
 //!
-//! The *reporter* is the part of the wallet that talks to the leader. It sends *batches*, which report spend, ask for
-//! leases, and carry *rows* of usage for the ledger. A request has one *part* per budget that applies to it. *Session*
-//! means the node session, which owns the leases.
-//!
 //! A request spends only what the quota state has already deducted, so safety does not depend on the leader being
 //! timely or reachable. Time is an argument. The caller transports batches and calls [`Wallet::tick`].
 //!
@@ -33,12 +29,13 @@
 //! | `NeedsLease` | none yet: the request is queued and waits |
 //!
 //! ```
-//! # use std::{collections::BTreeMap, sync::{Mutex, mpsc}};
+//! # use std::{collections::BTreeMap, sync::mpsc};
+//! # use parking_lot::Mutex;
 //! # use tollgate_ratelimit::budget::{Budget, BudgetId, BucketName, Enforcement, Key, OnExhausted};
 //! # use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
 //! # use tollgate_ratelimit::time::{NodeTime, Timestamp};
 //! # use tollgate_ratelimit::{Command, Outcome, QuotaState, selector::BudgetSelector, unit::Unit, window::Window};
-//! use tollgate_ratelimit::wallet::{Enqueued, Part, Terms, Wallet};
+//! use tollgate_ratelimit::wallet::{Enqueued, Portion, Terms, Wallet};
 //! # let (limit, enforcement, at, now) = (1_000, Enforcement::Strict, Timestamp(1), NodeTime(1));
 //! # let budget = Budget { name: "b".to_owned(), covers: BudgetSelector::default(), per: vec![], limit,
 //! #     unit: Unit::TotalTokens, window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
@@ -52,10 +49,10 @@
 //! let waiting = Mutex::new(BTreeMap::new()); // Waiting requests by ticket.
 //!
 //! // A request. There is no lease yet, so it is queued and waits for up to 250 ms.
-//! let parts = [Part { local_bucket: &local_bucket, amount: 10 }];
+//! let portions = [Portion { local_bucket: &local_bucket, amount: 10 }];
 //! let (sender, receiver) = mpsc::channel(); // A server would use an async oneshot channel.
-//! assert!(wallet.reserve(&parts, now).is_err_and(|refused| refused.reason.needs_lease()));
-//! let enqueued = wallet.enqueue_with(&parts, now.plus(250), now, |ticket| {
+//! assert!(wallet.reserve(&portions, now).is_err_and(|refused| refused.reason.needs_lease()));
+//! let enqueued = wallet.enqueue_with(&portions, now.plus(250), now, |ticket| {
 //!     waiting.lock().insert(ticket, sender);
 //! });
 //! assert!(matches!(enqueued, Enqueued::Pending(_)));
@@ -93,10 +90,10 @@ use std::sync::Arc;
 
 pub use balance::Paid;
 pub use expected_growth::ExpectedGrowth;
-pub use local_bucket::{LocalBucket, Part, Terms};
+pub use local_bucket::{LocalBucket, Portion, Terms};
 pub use refused::{RefusalReason, Refused};
 pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
-pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservation};
+pub use reservation::{PaidPortion, PendingSettlement, ReservedPortion, WalletReservation};
 
 use crate::budget::BucketName;
 use crate::quota_state::command::{Batch, SessionId};
@@ -166,31 +163,32 @@ impl Wallet {
         self.shared.backlog_rows() < LARGE_BACKLOG_ROWS as u64 || self.reporter.lock().has_room_for(key)
     }
 
-    /// Reserves all parts or nothing. Takes no lock, sends no message, and does not allocate for up to four parts.
+    /// Reserves all portions or nothing. Takes no lock, sends no message, and does not allocate for up to four
+    /// portions.
     pub fn reserve(
         self: &Arc<Self>,
-        parts: &[Part<'_>],
+        portions: &[Portion<'_>],
         now: NodeTime,
     ) -> Result<WalletReservation, Refused> {
-        reservation::reserve(&self.shared, parts, |_| Precedence::New, now)
+        reservation::reserve(&self.shared, portions, |_| Precedence::New, now)
     }
 
     /// Queues a request that was refused with `NeedsLease`, and asks the leader for a lease. The result comes from
     /// [`Wallet::handle`], [`Wallet::tick`] or [`Wallet::drain`], by `deadline` at the latest.
-    pub fn enqueue(&self, parts: &[Part<'_>], deadline: NodeTime, now: NodeTime) -> Enqueued {
-        self.enqueue_with(parts, deadline, now, |_| {})
+    pub fn enqueue(&self, portions: &[Portion<'_>], deadline: NodeTime, now: NodeTime) -> Enqueued {
+        self.enqueue_with(portions, deadline, now, |_| {})
     }
 
     /// Like `enqueue`, for when another thread delivers the results. `on_ticket` runs before any result for the ticket
     /// can exist, so it can register the waiter. It must not call the wallet.
     pub fn enqueue_with(
         &self,
-        parts: &[Part<'_>],
+        portions: &[Portion<'_>],
         deadline: NodeTime,
         now: NodeTime,
         on_ticket: impl FnOnce(Ticket),
     ) -> Enqueued {
-        self.reporter.lock().enqueue(parts, deadline, now, on_ticket)
+        self.reporter.lock().enqueue(portions, deadline, now, on_ticket)
     }
 
     /// Whether a request is still in the queue. It leaves the queue before the caller delivers its `WaitResult`.

@@ -120,8 +120,8 @@ impl Pair {
     }
 
     pub(super) fn reserve(&self, node: usize, amount: Amount) -> Result<WalletReservation, RefusalReason> {
-        let parts = [Part { local_bucket: &self.local_buckets[node], amount }];
-        self.wallets[node].reserve(&parts, self.now()).map_err(|refused| refused.reason)
+        let portions = [Portion { local_bucket: &self.local_buckets[node], amount }];
+        self.wallets[node].reserve(&portions, self.now()).map_err(|refused| refused.reason)
     }
 
     /// Reserves, waiting for a lease if necessary.
@@ -134,8 +134,8 @@ impl Pair {
             Err(RefusalReason::NeedsLease) => {}
             known @ (Ok(_) | Err(_)) => return known,
         }
-        let parts = [Part { local_bucket: &self.local_buckets[node], amount }];
-        match self.wallets[node].enqueue(&parts, self.now().plus(1_000), self.now()) {
+        let portions = [Portion { local_bucket: &self.local_buckets[node], amount }];
+        match self.wallets[node].enqueue(&portions, self.now().plus(1_000), self.now()) {
             Enqueued::Ready(known) => return known.map_err(|refused| refused.reason),
             Enqueued::Pending(_) => {}
         }
@@ -255,8 +255,8 @@ fn stale_refusal_is_ignored_after_a_limit_change() {
             assert!(pair.acquire(0, first).is_err(), "spent");
             pair.now += 10_100; // The cached refusal has expired.
         }
-        let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 10 }];
-        let enqueued = pair.wallets[0].enqueue(&parts, pair.now().plus(20_000), pair.now());
+        let portions = [Portion { local_bucket: &pair.local_buckets[0], amount: 10 }];
+        let enqueued = pair.wallets[0].enqueue(&portions, pair.now().plus(20_000), pair.now());
         assert!(matches!(enqueued, Enqueued::Pending(_)), "{enqueued:?}");
         let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");
         pair.respond(batch); // Lost.
@@ -301,8 +301,8 @@ fn a_refusal_ends_with_the_window_it_is_about() {
         "the other one was asked, and needs it"
     );
     pair.now = 59_990;
-    let parts = [Part { local_bucket: &pair.local_buckets[1], amount: 20 }];
-    let enqueued = pair.wallets[1].enqueue(&parts, pair.now().plus(1_000), pair.now());
+    let portions = [Portion { local_bucket: &pair.local_buckets[1], amount: 20 }];
+    let enqueued = pair.wallets[1].enqueue(&portions, pair.now().plus(1_000), pair.now());
     assert!(matches!(enqueued, Enqueued::Pending(_)), "a refusal is not believed for long: {enqueued:?}");
     let batch = pair.wallets[1].poll(pair.now()).expect("somebody waits");
     let response = pair.respond(batch);
@@ -368,8 +368,8 @@ fn lease_remainders_are_pooled_for_one_request() {
         pair.acquire(node, 50).expect("half each").settle(&[20], row());
     }
     for node in [0, 1] {
-        let parts = [Part { local_bucket: &pair.local_buckets[node], amount: 50 }];
-        let enqueued = pair.wallets[node].enqueue(&parts, pair.now().plus(200), pair.now());
+        let portions = [Portion { local_bucket: &pair.local_buckets[node], amount: 50 }];
+        let enqueued = pair.wallets[node].enqueue(&portions, pair.now().plus(200), pair.now());
         assert!(matches!(enqueued, Enqueued::Pending(_)), "30 are there: {enqueued:?}");
     }
     let mut woken = Vec::new();
@@ -550,10 +550,10 @@ impl Walk {
     fn reserve(&mut self, node: usize) {
         let amount = 1 + self.rng.below(120);
         let now = self.pair.now();
-        let parts = [Part { local_bucket: &self.pair.local_buckets[node], amount }];
-        match self.pair.wallets[node].reserve(&parts, now) {
+        let portions = [Portion { local_bucket: &self.pair.local_buckets[node], amount }];
+        match self.pair.wallets[node].reserve(&portions, now) {
             Ok(hold) => self.holds.push((node, hold)),
-            Err(_) => match self.pair.wallets[node].enqueue(&parts, now.plus(500), now) {
+            Err(_) => match self.pair.wallets[node].enqueue(&portions, now.plus(500), now) {
                 Enqueued::Ready(Ok(hold)) => self.holds.push((node, hold)),
                 Enqueued::Ready(Err(_)) | Enqueued::Pending(_) => {}
             },

@@ -11,9 +11,9 @@ fn a_large_request_is_not_starved_by_small_ones() {
     let mut pair = Pair::new(&budget(2_000, Window::Lifetime, Enforcement::Strict), 1);
     // 100 are on the lease and 700 are free: as much as is needed is granted, and no stock.
     pair.acquire(0, 1_300).expect("more than half of it").settle(&[1_200], row());
-    let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 500 }];
+    let portions = [Portion { local_bucket: &pair.local_buckets[0], amount: 500 }];
     let deadline = pair.now().plus(1_000);
-    let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&parts, deadline, pair.now()) else {
+    let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&portions, deadline, pair.now()) else {
         panic!("there is too little on the lease")
     };
     let mut small = 0;
@@ -47,8 +47,9 @@ fn a_large_request_is_not_starved_by_small_ones() {
 #[test]
 fn a_request_is_queued_until_its_grant_arrives() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 1);
-    let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 100 }];
-    let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&parts, pair.now().plus(250), pair.now()) else {
+    let portions = [Portion { local_bucket: &pair.local_buckets[0], amount: 100 }];
+    let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&portions, pair.now().plus(250), pair.now())
+    else {
         panic!("there is no lease yet")
     };
     let state = |pair: &Pair| {
@@ -70,8 +71,8 @@ fn timed_out_wait_reports_its_reason() {
         woken.pop().expect("its time is up").result.unwrap_err().reason
     };
     let ask = |pair: &Pair, amount| {
-        let parts = [Part { local_bucket: &pair.local_buckets[0], amount }];
-        let enqueued = pair.wallets[0].enqueue(&parts, pair.now().plus(250), pair.now());
+        let portions = [Portion { local_bucket: &pair.local_buckets[0], amount }];
+        let enqueued = pair.wallets[0].enqueue(&portions, pair.now().plus(250), pair.now());
         assert!(matches!(enqueued, Enqueued::Pending(_)), "{enqueued:?}");
     };
     ask(&pair, 60);
@@ -93,9 +94,9 @@ fn timed_out_wait_reports_its_reason() {
 #[test]
 fn waiter_is_registered_before_any_response() {
     let pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 1);
-    let parts = [Part { local_bucket: &pair.local_buckets[0], amount: 10 }];
+    let portions = [Portion { local_bucket: &pair.local_buckets[0], amount: 10 }];
     let mut registered = None;
-    let enqueued = pair.wallets[0].enqueue_with(&parts, pair.now().plus(250), pair.now(), |ticket| {
+    let enqueued = pair.wallets[0].enqueue_with(&portions, pair.now().plus(250), pair.now(), |ticket| {
         registered = Some(ticket);
         assert!(pair.wallets[0].reporter.try_lock().is_none(), "nobody can be answered yet");
     });
@@ -114,7 +115,8 @@ fn a_first_request_joins_the_batch_that_is_still_being_flushed() {
     let enqueue = |user: &str| {
         let name = BucketName { budget: BudgetId(1), key: Key(user.into()) };
         let local_bucket = wallet.local_bucket(&name, &Terms::of(&budget)).unwrap();
-        let queued = wallet.enqueue(&[Part { local_bucket: &local_bucket, amount: 10 }], now.plus(250), now);
+        let queued =
+            wallet.enqueue(&[Portion { local_bucket: &local_bucket, amount: 10 }], now.plus(250), now);
         assert!(matches!(queued, Enqueued::Pending(_)));
     };
     enqueue("ann");

@@ -6,8 +6,8 @@ use crate::unit::Amount;
 /// A refused reservation. Nothing remains reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// The index of the part that was refused.
-    pub part: usize,
+    /// The index of the portion that was refused.
+    pub portion: usize,
     /// The reason.
     pub reason: RefusalReason,
 }

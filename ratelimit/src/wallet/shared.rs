@@ -1,7 +1,7 @@
-//! State that a wallet's requests share with its *reporter*, the part of the wallet that talks to the leader. Requests
-//! use it without taking the reporter's lock. It has three parts:
+//! State that a wallet's requests share with its reporter. Requests use it without taking the reporter's lock. It has
+//! three parts:
 //!
-//! - The usage of finished requests, summed into *rows* for the ledger. Every request writes here, so the rows are
+//! - The usage of finished requests, summed into rows for the ledger. Every request writes here, so the rows are
 //!   split into *stripes*, each with its own lock.
 //! - Lists of the local buckets that need the reporter's attention, by their index in the reporter.
 //! - Values that apply to the whole wallet, such as until when leases may be spent.

@@ -168,19 +168,19 @@ impl Harness {
         Some(batch)
     }
 
-    /// Reserves one part, waiting for a lease if necessary.
+    /// Reserves one portion, waiting for a lease if necessary.
     fn acquire(
         &mut self,
         local_bucket: &Arc<LocalBucket>,
         amount: Amount,
     ) -> Result<WalletReservation, RefusalReason> {
-        let parts = [Part { local_bucket, amount }];
-        match self.wallet.reserve(&parts, self.now()) {
+        let portions = [Portion { local_bucket, amount }];
+        match self.wallet.reserve(&portions, self.now()) {
             Ok(hold) => return Ok(hold),
             Err(Refused { reason: RefusalReason::NeedsLease, .. }) => {}
             Err(refused) => return Err(refused.reason),
         }
-        match self.wallet.enqueue(&parts, self.now().plus(100), self.now()) {
+        match self.wallet.enqueue(&portions, self.now().plus(100), self.now()) {
             Enqueued::Ready(known) => return known.map_err(|refused| refused.reason),
             Enqueued::Pending(_) => {}
         }
@@ -224,12 +224,14 @@ fn row() -> (RowKey, Row) {
 fn check(wallet: &Wallet, holds: &[WalletReservation]) {
     let reporter = wallet.reporter.lock();
     let mut held = reporter.held();
-    for part in holds.iter().flat_map(WalletReservation::reserved_parts).filter(|part| part.leased > 0) {
-        let lease = part.lease.expect("what is leased has a number");
+    for portion in
+        holds.iter().flat_map(WalletReservation::reserved_portions).filter(|portion| portion.leased > 0)
+    {
+        let lease = portion.lease.expect("what is leased has a number");
         let Some(left) = held.get_mut(&lease) else {
             panic!("{lease:?} is held, and not known any more");
         };
-        *left = left.checked_sub(part.leased).expect("no more is held than the balance says");
+        *left = left.checked_sub(portion.leased).expect("no more is held than the balance says");
     }
     assert!(held.values().all(|left| *left == 0), "held, and by nobody: {held:?}");
 }
@@ -240,7 +242,7 @@ fn a_lease_is_asked_for_once_and_then_spent_without_asking() {
     let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
     let first = sim.acquire(&local_bucket, 10).expect("there is plenty");
     assert_eq!(local_bucket.avail(sim.now()), 40, "a first lease is a twentieth of the limit");
-    let second = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 40 }], sim.now());
+    let second = sim.wallet.reserve(&[Portion { local_bucket: &local_bucket, amount: 40 }], sim.now());
     let second = second.expect("it lies on the lease");
     assert_eq!(sim.wallet.stats().held, 50);
     first.settle(&[4], row());
@@ -271,37 +273,37 @@ fn settlement_splits_cost_between_lease_and_overrun() {
         balance.settle(taken, actual);
         let case = format!("{allowance} {lease} {hold} {actual}");
         assert_eq!((balance.lease.spent(), balance.overrun()), (spent, overrun), "{case}");
-        assert_eq!(balance.lease.parts().held(), Some(0), "{case}");
+        assert_eq!(balance.lease.counters().held(), Some(0), "{case}");
         balance.withdraw_all();
         assert!(balance.is_final(), "{case}");
     }
 }
 
 #[test]
-fn all_parts_or_none() {
+fn all_portions_or_none() {
     let mut sim = Harness::new(1_000, 0);
     let rich = sim.wallet.local_bucket(&name("rich"), &per_minute(1_000)).unwrap();
     let poor = sim.wallet.local_bucket(&name("poor"), &per_minute(1_000)).unwrap();
     sim.acquire(&rich, 10).expect("there is plenty").release();
-    let parts = [Part { local_bucket: &rich, amount: 5 }, Part { local_bucket: &poor, amount: 5 }];
-    let refused = sim.wallet.reserve(&parts, sim.now()).unwrap_err();
-    assert_eq!(refused, Refused { part: 1, reason: RefusalReason::NeedsLease });
+    let portions = [Portion { local_bucket: &rich, amount: 5 }, Portion { local_bucket: &poor, amount: 5 }];
+    let refused = sim.wallet.reserve(&portions, sim.now()).unwrap_err();
+    assert_eq!(refused, Refused { portion: 1, reason: RefusalReason::NeedsLease });
     assert_eq!((sim.wallet.stats().held, rich.avail(sim.now())), (0, 50), "nothing is held after a refusal");
 }
 
 #[test]
-fn all_parts_that_lack_something_are_asked_for_in_one_batch() {
+fn all_portions_that_lack_something_are_asked_for_in_one_batch() {
     let mut sim = Harness::new(1_000, 0);
     let [other, one, two] = ["other", "one", "two"]
         .map(|key| sim.wallet.local_bucket(&name(key), &terms(Enforcement::Strict, 1_000)).unwrap());
     let deadline = NodeTime(9_000);
     assert!(matches!(
-        sim.wallet.enqueue(&[Part { local_bucket: &other, amount: 5 }], deadline, sim.now()),
+        sim.wallet.enqueue(&[Portion { local_bucket: &other, amount: 5 }], deadline, sim.now()),
         Enqueued::Pending(_)
     ));
     let in_flight = sim.wallet.poll(sim.now()).expect("somebody waits");
-    let parts = [Part { local_bucket: &one, amount: 5 }, Part { local_bucket: &two, amount: 5 }];
-    assert!(matches!(sim.wallet.enqueue(&parts, deadline, sim.now()), Enqueued::Pending(_)));
+    let portions = [Portion { local_bucket: &one, amount: 5 }, Portion { local_bucket: &two, amount: 5 }];
+    assert!(matches!(sim.wallet.enqueue(&portions, deadline, sim.now()), Enqueued::Pending(_)));
     sim.now += 5;
     assert!(sim.wallet.tick(sim.now()).is_empty(), "time alone brings nothing");
     let response = sim.quota_state.apply(&in_flight, sim.at());
@@ -318,7 +320,7 @@ fn refusals_are_remembered_until_something_changes() {
     let budget = BudgetId(1);
     assert_eq!(sim.acquire(&local_bucket, 101).unwrap_err(), RefusalReason::TooLarge { limit: 100 });
     let again =
-        sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 101 }], sim.now()).unwrap_err();
+        sim.wallet.reserve(&[Portion { local_bucket: &local_bucket, amount: 101 }], sim.now()).unwrap_err();
     assert_eq!(again.reason, RefusalReason::TooLarge { limit: 100 }, "from the cache");
     sim.acquire(&local_bucket, 100).expect("all of it").settle(&[100], row());
     assert!(matches!(sim.acquire(&local_bucket, 1).unwrap_err(), RefusalReason::Exhausted { .. }));
@@ -346,7 +348,8 @@ fn enforcement_beyond_the_lease() {
     let bounded =
         wallet.local_bucket(&name("b"), &terms(Enforcement::Bounded { per_node: 30 }, 100)).unwrap();
     let shadow = wallet.local_bucket(&name("s"), &terms(Enforcement::Shadow, 100)).unwrap();
-    let reserve = |local_bucket, amount, now| wallet.reserve(&[Part { local_bucket, amount }], NodeTime(now));
+    let reserve =
+        |local_bucket, amount, now| wallet.reserve(&[Portion { local_bucket, amount }], NodeTime(now));
     let first = reserve(&bounded, 30, 1_000).expect("no lease is needed within the allowance");
     assert_eq!(
         reserve(&bounded, 1, 1_000).unwrap_err().reason,
@@ -371,9 +374,10 @@ fn spend_before_the_first_lease_is_attributed_to_it() {
     let mut sim = Harness::new(100, 0);
     let bounded = terms(Enforcement::Bounded { per_node: 30 }, 100);
     let local_bucket = sim.wallet.local_bucket(&name("b"), &bounded).unwrap();
-    let hold = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 30 }], sim.now());
+    let hold = sim.wallet.reserve(&[Portion { local_bucket: &local_bucket, amount: 30 }], sim.now());
     let spending = hold.expect("no lease is needed within the allowance").spend(&[20]);
-    let leases = |spending: &PendingSettlement| spending.parts().map(|part| part.lease).collect::<Vec<_>>();
+    let leases =
+        |spending: &PendingSettlement| spending.portions().map(|portion| portion.lease).collect::<Vec<_>>();
     assert_eq!(leases(&spending), [None]);
     sim.advance(1_000);
     assert!(leases(&spending)[0].is_some(), "the journal would count it under both names");
@@ -386,7 +390,8 @@ fn leases_are_not_spent_when_the_leader_is_silent_for_too_long() {
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     sim.acquire(&local_bucket, 1).expect("there is plenty").release();
     let sent = sim.now;
-    let reserve = |at| sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], NodeTime(at));
+    let reserve =
+        |at| sim.wallet.reserve(&[Portion { local_bucket: &local_bucket, amount: 1 }], NodeTime(at));
     reserve(sent + 29_999).expect("still valid").release();
     assert_eq!(reserve(sent + 30_000).unwrap_err().reason, RefusalReason::Unreachable);
 }
@@ -396,7 +401,7 @@ fn lost_response_causes_an_identical_resend() {
     let mut sim = Harness::new(1_000, 0);
     let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
     let asked =
-        sim.wallet.enqueue(&[Part { local_bucket: &local_bucket, amount: 5 }], NodeTime(9_000), sim.now());
+        sim.wallet.enqueue(&[Portion { local_bucket: &local_bucket, amount: 5 }], NodeTime(9_000), sim.now());
     assert!(matches!(asked, Enqueued::Pending(Ticket(1))));
     let first = sim.wallet.poll(sim.now()).expect("somebody waits");
     let lost = sim.quota_state.apply(&first, sim.at());
@@ -421,7 +426,7 @@ fn waiters_are_served_in_order_and_time_out() {
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 100)).unwrap();
     let ask = |amount, deadline| {
         sim.wallet.enqueue(
-            &[Part { local_bucket: &local_bucket, amount }],
+            &[Portion { local_bucket: &local_bucket, amount }],
             NodeTime(deadline),
             NodeTime(1_000),
         )
@@ -455,7 +460,7 @@ fn reservations_settle_into_their_original_window() {
     assert_eq!(sim.quota_state.leases.len(), 2, "the next window's lease is there before it begins");
     sim.advance(start - sim.now);
     let applied = sim.quota_state.applied;
-    let new = sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], sim.now());
+    let new = sim.wallet.reserve(&[Portion { local_bucket: &local_bucket, amount: 1 }], sim.now());
     let new = new.expect("the new window's lease is spent from the first moment on, without asking");
     assert_eq!(sim.quota_state.applied, applied);
     old.settle(&[20], row());
@@ -475,12 +480,12 @@ fn ended_window_is_usable_only_if_the_leader_confirms_it() {
     sim.now = end - 10_000;
     let local_bucket = sim.wallet.local_bucket(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
     sim.acquire(&local_bucket, 1).expect("there is plenty").release();
-    let parts = [Part { local_bucket: &local_bucket, amount: 1 }];
-    let reserve = |at| sim.wallet.reserve(&parts, NodeTime(at));
+    let portions = [Portion { local_bucket: &local_bucket, amount: 1 }];
+    let reserve = |at| sim.wallet.reserve(&portions, NodeTime(at));
     reserve(end - 1).expect("the window's last moment").release();
     assert_eq!(reserve(end).unwrap_err().reason, RefusalReason::NeedsLease);
     sim.now = end;
-    assert!(matches!(sim.wallet.enqueue(&parts, NodeTime(end + 1_000), sim.now()), Enqueued::Pending(_)));
+    assert!(matches!(sim.wallet.enqueue(&portions, NodeTime(end + 1_000), sim.now()), Enqueued::Pending(_)));
     let batch = sim.wallet.poll(sim.now()).expect("somebody waits");
     // The leader's clock is 40 ms behind this node's estimate.
     let response = sim.quota_state.apply(&batch, Timestamp(sim.at().0 - 40));
@@ -524,7 +529,7 @@ fn a_node_that_leaves_gives_everything_back() {
     let local_bucket = sim.wallet.local_bucket(&name("a"), &per_minute(1_000)).unwrap();
     let open = sim.acquire(&local_bucket, 5).expect("there is plenty");
     let _ = sim.wallet.enqueue(
-        &[Part { local_bucket: &local_bucket, amount: 900 }],
+        &[Portion { local_bucket: &local_bucket, amount: 900 }],
         NodeTime(9_000_000),
         sim.now(),
     );
@@ -557,7 +562,7 @@ fn wallet_resumes_after_losing_its_session() {
     sim.wallet.handle(&response, sim.now());
     assert!(sim.wallet.session_is_lost());
     let refused =
-        sim.wallet.reserve(&[Part { local_bucket: &local_bucket, amount: 1 }], sim.now()).unwrap_err();
+        sim.wallet.reserve(&[Portion { local_bucket: &local_bucket, amount: 1 }], sim.now()).unwrap_err();
     assert_eq!(refused.reason, RefusalReason::Unreachable);
     open.settle(&[5], row());
     sim.wallet.resume(SessionId(8), sim.now());
@@ -585,12 +590,12 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
     let wallet = Arc::clone(&sim.wallet);
     let worker = |seed| {
         let mut rng = SplitMix64(seed);
-        let parts: Vec<_> =
-            local_buckets.iter().map(|local_bucket| Part { local_bucket, amount: 20 }).collect();
+        let portions: Vec<_> =
+            local_buckets.iter().map(|local_bucket| Portion { local_bucket, amount: 20 }).collect();
         let mut spent = 0;
         let mut done = 0;
         for _ in 0..200_000 {
-            match wallet.reserve(&parts, NodeTime(1_000)) {
+            match wallet.reserve(&portions, NodeTime(1_000)) {
                 Ok(hold) if rng.below(3) == 0 => hold.release(),
                 Ok(hold) => {
                     let actual = rng.below(20);
@@ -599,7 +604,7 @@ fn many_threads_spend_what_was_granted_and_not_one_more() {
                     hold.settle(&[actual, actual], row());
                 }
                 Err(refused) if refused.reason.needs_lease() => {
-                    let _ = wallet.enqueue(&parts, NodeTime(1_000), NodeTime(1_000));
+                    let _ = wallet.enqueue(&portions, NodeTime(1_000), NodeTime(1_000));
                     std::thread::yield_now();
                 }
                 // Late in the run the budget is exhausted. Earlier, another thread holds what this one needs.
@@ -665,11 +670,11 @@ fn walk(seed: u64) {
         match rng.below(10) {
             0..=3 => {
                 let amount = 1 + rng.below(60);
-                let parts: Vec<_> =
-                    local_buckets.iter().map(|local_bucket| Part { local_bucket, amount }).collect();
-                match sim.wallet.reserve(&parts, sim.now()) {
+                let portions: Vec<_> =
+                    local_buckets.iter().map(|local_bucket| Portion { local_bucket, amount }).collect();
+                match sim.wallet.reserve(&portions, sim.now()) {
                     Ok(hold) => holds.push(hold),
-                    Err(_) => match sim.wallet.enqueue(&parts, sim.now().plus(50), sim.now()) {
+                    Err(_) => match sim.wallet.enqueue(&portions, sim.now().plus(50), sim.now()) {
                         Enqueued::Ready(Ok(hold)) => holds.push(hold),
                         Enqueued::Ready(Err(_)) | Enqueued::Pending(_) => {}
                     },
@@ -677,8 +682,8 @@ fn walk(seed: u64) {
             }
             4..=5 if !holds.is_empty() => {
                 let hold = holds.swap_remove(usize::try_from(rng.below(holds.len() as u64)).unwrap());
-                let actual = [0, 1, 2].map(|part| rng.below(2 * hold.amount(part)));
-                (0..3).for_each(|part| spent[part] += actual[part]);
+                let actual = [0, 1, 2].map(|portion| rng.below(2 * hold.amount(portion)));
+                (0..3).for_each(|portion| spent[portion] += actual[portion]);
                 hold.settle(&actual, row());
                 settled += 1;
             }
@@ -711,9 +716,9 @@ fn walk(seed: u64) {
     }
     assert!(sim.wallet.drained(), "seed {seed}: {:?}", sim.wallet.stats());
     assert_eq!(sim.wallet.stats().rejected, 0, "seed {seed}: nothing impossible was said");
-    for (part, spent) in spent.into_iter().enumerate() {
+    for (portion, spent) in spent.into_iter().enumerate() {
         let of_local_bucket = |lease: &&Lease| {
-            lease.bucket.as_ref().map(|bucket| &bucket.0) == Some(local_buckets[part].name())
+            lease.bucket.as_ref().map(|bucket| &bucket.0) == Some(local_buckets[portion].name())
         };
         let reported: Amount = sim
             .quota_state
@@ -722,7 +727,7 @@ fn walk(seed: u64) {
             .filter(of_local_bucket)
             .map(|lease| lease.settled + lease.overrun)
             .sum();
-        assert_eq!(reported, spent, "seed {seed}: every unit of part {part} is in the ledger once");
+        assert_eq!(reported, spent, "seed {seed}: every unit of part {portion} is in the ledger once");
     }
     assert!(sim.quota_state.leases.iter().all(|lease| lease.closed), "seed {seed}: nothing is stranded");
     assert_eq!(sim.quota_state.rows.values().map(|row| row.requests).sum::<u64>(), settled, "seed {seed}");

@@ -35,7 +35,7 @@ pub struct RefillProgress {
 
 /// The part of a bucket that one party refills, while others refill the rest.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BucketPart {
+pub(crate) struct SubBucket {
     /// The amount that would be refilled per period if the part had the whole burst.
     pub(crate) limit: Amount,
     /// The part's share of the burst.
@@ -52,14 +52,14 @@ impl Rolling {
         at: Timestamp,
         headroom: Amount,
     ) -> Amount {
-        self.refill_for(BucketPart { limit, capacity: self.burst }, state, at, headroom)
+        self.refill_for(SubBucket { limit, capacity: self.burst }, state, at, headroom)
     }
 
-    /// Like [`Rolling::refill`], for a part of the bucket. A part refills at the fraction of the rate that `capacity` is
-    /// of the burst, so that all parts together refill no faster than the whole.
+    /// Like [`Rolling::refill`], for a part of the bucket. A part refills at the fraction of the rate that `capacity`
+    /// is of the burst, so that all parts together refill no faster than the whole.
     pub(crate) fn refill_for(
         &self,
-        BucketPart { limit, capacity }: BucketPart,
+        SubBucket { limit, capacity }: SubBucket,
         state: &mut RefillProgress,
         at: Timestamp,
         headroom: Amount,

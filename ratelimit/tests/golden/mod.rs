@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_ratelimit::journal::{
-    BootId, FundingSource, Intent, JournalState, Opened, Part, Record, Spent, Writer, replay,
+    BootId, FundingSource, Intent, JournalState, Opened, Portion, Record, Spent, Writer, replay,
 };
 use tollgate_ratelimit::quota_state::command::{LeaseId, NodeId, SessionId};
 use tollgate_ratelimit::wire::{self, WireError, snapshot};
@@ -146,17 +146,17 @@ fn opened() -> Opened {
 /// One of each kind, in their order.
 fn records() -> Vec<Record<'static>> {
     let lease = LeaseId { index: 300, generation: 2 };
-    let taken = Part { source: FundingSource::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
+    let taken = Portion { source: FundingSource::Lease(lease), spent: Spent { leased: 100, overrun: 0 } };
     let allowed =
-        Part { source: FundingSource::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };
-    let parts = || Cow::Owned(vec![taken.clone(), allowed.clone()]);
+        Portion { source: FundingSource::Bucket(samples::bucket()), spent: Spent { leased: 0, overrun: 40 } };
+    let portions = || Cow::Owned(vec![taken.clone(), allowed.clone()]);
     let usage = Usage { input: 10, output: 20, total: 30, ..Usage::default() };
     let intent = Intent { key: samples::row_key().into(), usage, cost_nano_usd: 5, prices: 7 };
     let other = RowKey { backend: "default/other".to_owned(), ..samples::row_key() };
-    let reserved = |hold| Record::Reserved { hold, parts: parts(), intent: Cow::Owned(intent.clone()) };
+    let reserved = |hold| Record::Reserved { hold, portions: portions(), intent: Cow::Owned(intent.clone()) };
     let settled = |hold| Record::Settled {
         hold,
-        parts: Cow::Owned(vec![taken.clone()]),
+        portions: Cow::Owned(vec![taken.clone()]),
         key: None,
         row: samples::row(),
     };
@@ -172,8 +172,13 @@ fn records() -> Vec<Record<'static>> {
     vec![
         Record::Opened(opened()),
         reserved(1),
-        Record::Extended { hold: 1, parts: parts(), usage, cost_nano_usd: 5 },
-        Record::Settled { hold: 1, parts: parts(), key: Some(other.clone().into()), row: samples::row() },
+        Record::Extended { hold: 1, portions: portions(), usage, cost_nano_usd: 5 },
+        Record::Settled {
+            hold: 1,
+            portions: portions(),
+            key: Some(other.clone().into()),
+            row: samples::row(),
+        },
         Record::Released { hold: 2 },
         Record::Leased { bucket: Cow::Owned(samples::bucket()), lease },
         Record::Ended { lease },

@@ -181,7 +181,7 @@ pub(super) fn job_commands() -> Vec<JobCommand> {
     let id = JobId([7; 16]);
     let rows = vec![(row_key(), row())];
     vec![
-        JobCommand::Reserve { id, parts: vec![(bucket(), 500)], task: name("new") },
+        JobCommand::Reserve { id, portions: vec![(bucket(), 500)], task: name("new") },
         JobCommand::Update { id, task: name("started") },
         JobCommand::Settle { id, actual: vec![70], rows, receipt: (name("done"), 3_600_000) },
     ]
@@ -288,6 +288,6 @@ pub(super) fn rejections() -> Vec<Rejected> {
         Rejected::Full { what: name("budgets"), max: 10_000 },
         Rejected::NoWindow,
         Rejected::OldIncarnation { newest: 9 },
-        Rejected::Unfunded { part: 2, is_leased: true },
+        Rejected::Unfunded { portion: 2, is_leased: true },
     ]
 }

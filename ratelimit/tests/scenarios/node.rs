@@ -12,7 +12,7 @@ use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::BatchResponse;
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::wallet::{LocalBucket, ReservedPart, Ticket, Wallet, WalletReservation};
+use tollgate_ratelimit::wallet::{LocalBucket, ReservedPortion, Ticket, Wallet, WalletReservation};
 
 use crate::scenarios::disk::Disk;
 use crate::scenarios::usage;
@@ -57,13 +57,13 @@ pub(crate) struct Wire {
 /// What a request asks for.
 #[derive(Clone)]
 pub(crate) struct Request {
-    pub(crate) parts: Vec<RequestPart>,
+    pub(crate) portions: Vec<RequestPortion>,
     pub(crate) key: RowKey,
 }
 
-/// One part of a request.
+/// One portion of a request.
 #[derive(Clone)]
-pub(crate) struct RequestPart {
+pub(crate) struct RequestPortion {
     pub(crate) text: String,
     pub(crate) bucket: BucketName,
     pub(crate) unit: Unit,
@@ -124,35 +124,44 @@ impl Node {
         request: &Request,
         hold: &WalletReservation,
     ) -> Result<(), String> {
-        let amounts: Vec<(&Unit, Amount)> =
-            request.parts.iter().enumerate().map(|(at, part)| (&part.unit, hold.amount(at))).collect();
+        let amounts: Vec<(&Unit, Amount)> = request
+            .portions
+            .iter()
+            .enumerate()
+            .map(|(at, portion)| (&portion.unit, hold.amount(at)))
+            .collect();
         let (usage, cost_nano_usd) = usage::max_usage(&amounts);
         let intent = Intent { key: request.key.clone().into(), usage, cost_nano_usd, prices: 0 };
-        let parts =
-            hold.reserved_parts().map(|held| journal_part(&held, request, held_spent(&held))).collect();
-        self.append(&Record::Reserved { hold: hold.id(), parts, intent: Cow::Owned(intent) })
+        let portions =
+            hold.reserved_portions().map(|held| journal_portion(&held, request, held_spent(&held))).collect();
+        self.append(&Record::Reserved { hold: hold.id(), portions, intent: Cow::Owned(intent) })
     }
 
     /// Journals the growth of a reservation since `before`.
     pub(crate) fn journal_extended(
         &mut self,
         held: &AdmittedRequest,
-        before: &[ReservedPart],
+        before: &[ReservedPortion],
     ) -> Result<(), String> {
-        let mut parts = Vec::new();
+        let mut portions = Vec::new();
         let mut amounts = Vec::new();
-        for now in held.hold.reserved_parts() {
-            let was = before.iter().find(|was| (was.part, was.lease) == (now.part, now.lease));
+        for now in held.hold.reserved_portions() {
+            let was = before.iter().find(|was| (was.portion, was.lease) == (now.portion, now.lease));
             let leased = now.leased - was.map_or(0, |was| was.leased);
             let overrun = now.allowance - was.map_or(0, |was| was.allowance);
             if leased + overrun > 0 {
-                parts.push(journal_part(&now, &held.request, Spent { leased, overrun }));
-                amounts.push((&held.request.parts[now.part].unit, leased + overrun));
+                portions.push(journal_portion(&now, &held.request, Spent { leased, overrun }));
+                amounts.push((&held.request.portions[now.portion].unit, leased + overrun));
             }
         }
         let (usage, cost_nano_usd) = usage::max_usage(&amounts);
         let record_of = held.hold.id();
-        self.append(&Record::Extended { hold: record_of, parts: Cow::Owned(parts), usage, cost_nano_usd })
+        self.append(&Record::Extended {
+            hold: record_of,
+            portions: Cow::Owned(portions),
+            usage,
+            cost_nano_usd,
+        })
     }
 
     /// Journals and flushes a batch before it is sent.
@@ -162,25 +171,25 @@ impl Node {
     }
 }
 
-fn held_spent(held: &ReservedPart) -> Spent {
+fn held_spent(held: &ReservedPortion) -> Spent {
     Spent { leased: held.leased, overrun: held.allowance }
 }
 
-/// Converts a reserved part to its journal form.
-pub(crate) fn journal_part(held: &ReservedPart, request: &Request, spent: Spent) -> journal::Part {
+/// Converts a reserved portion to its journal form.
+pub(crate) fn journal_portion(held: &ReservedPortion, request: &Request, spent: Spent) -> journal::Portion {
     let place = match held.lease {
         Some(lease) => FundingSource::Lease(lease),
-        None => FundingSource::Bucket(request.parts[held.part].bucket.clone()),
+        None => FundingSource::Bucket(request.portions[held.portion].bucket.clone()),
     };
-    journal::Part { source: place, spent }
+    journal::Portion { source: place, spent }
 }
 
-/// Splits the actual cost over the reserved pieces of each part in order. The last piece pays the rest.
-pub(crate) fn split_cost(held: &[ReservedPart], actual: &[Amount]) -> Vec<Spent> {
+/// Splits the actual cost over the reserved pieces of each portion in order. The last piece pays the rest.
+pub(crate) fn split_cost(held: &[ReservedPortion], actual: &[Amount]) -> Vec<Spent> {
     let mut left = actual.to_vec();
-    let pay = |(at, piece): (usize, &ReservedPart)| {
-        let is_last = !held[at + 1..].iter().any(|later| later.part == piece.part);
-        let left = &mut left[piece.part];
+    let pay = |(at, piece): (usize, &ReservedPortion)| {
+        let is_last = !held[at + 1..].iter().any(|later| later.portion == piece.portion);
+        let left = &mut left[piece.portion];
         let pays = if is_last { *left } else { (*left).min(piece.leased + piece.allowance) };
         *left -= pays;
         let leased = pays.min(piece.leased);

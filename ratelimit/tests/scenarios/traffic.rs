@@ -7,9 +7,11 @@ use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::journal::Record;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{self, Part, Refused, Terms, WaitResult, WalletReservation};
+use tollgate_ratelimit::wallet::{self, Portion, Refused, Terms, WaitResult, WalletReservation};
 
-use crate::scenarios::node::{AdmittedRequest, Request, RequestPart, Waiting, journal_part, split_cost};
+use crate::scenarios::node::{
+    AdmittedRequest, Request, RequestPortion, Waiting, journal_portion, split_cost,
+};
 use crate::scenarios::words::{Args, duration};
 use crate::scenarios::world::World;
 use crate::scenarios::{texts, usage};
@@ -56,29 +58,29 @@ impl World {
 
     fn reserve(&mut self, node: &str, mut words: Args) -> Result<(), String> {
         let within_ms = words.named("within").map_or(Ok(WAIT_TIMEOUT_MS), |text| duration(&text))?;
-        let mut parts = Vec::new();
+        let mut portions = Vec::new();
         while !words.takes("as") {
             words.takes("+");
             let text = words.next("a bucket")?;
             let amount = words.number("how much")?;
-            parts.push(self.request_part(node, text, amount)?);
+            portions.push(self.request_portion(node, text, amount)?);
         }
         let name = words.next("the request's name")?;
-        let first = parts.first().ok_or("expected a bucket")?;
+        let first = portions.first().ok_or("expected a bucket")?;
         let who =
             first.bucket.key.0.split('/').next_back().filter(|who| !who.is_empty()).unwrap_or("somebody");
         let consumer = words.named("by").unwrap_or_else(|| who.to_owned());
         let model = words.named("model").unwrap_or_else(|| "gpt".to_owned());
         words.done()?;
         let key = RowKey { consumer, model, backend: "default/openai".to_owned(), hour: self.now.hour() };
-        let request = Request { parts, key };
+        let request = Request { portions, key };
         let now = self.clock(node)?;
         let wallet = Arc::clone(&self.node(node)?.life()?.wallet);
-        match wallet.reserve(&wallet_parts(&request), now) {
+        match wallet.reserve(&wallet_portions(&request), now) {
             Err(Refused { reason: wallet::RefusalReason::NeedsLease, .. }) => {}
             known @ (Ok(_) | Err(_)) => return self.admit(node, &name, request, known),
         }
-        match wallet.enqueue(&wallet_parts(&request), now.plus(within_ms), now) {
+        match wallet.enqueue(&wallet_portions(&request), now.plus(within_ms), now) {
             wallet::Enqueued::Ready(known) => self.admit(node, &name, request, known),
             wallet::Enqueued::Pending(ticket) => {
                 self.node(node)?.life()?.waits.insert(ticket, Waiting { name: name.clone(), request });
@@ -88,14 +90,19 @@ impl World {
         }
     }
 
-    fn request_part(&mut self, node: &str, text: String, amount: Amount) -> Result<RequestPart, String> {
+    fn request_portion(
+        &mut self,
+        node: &str,
+        text: String,
+        amount: Amount,
+    ) -> Result<RequestPortion, String> {
         let bucket = self.bucket(&text)?;
         let rule = self.rule(bucket.budget);
         let terms = Terms::of(rule);
         let local_bucket = self.node(node)?.life()?.wallet.local_bucket(&bucket, &terms);
         let local_bucket =
             local_bucket.map_err(|full| format!("{} local buckets are known already", full.max))?;
-        Ok(RequestPart { text, bucket, unit: terms.unit, local_bucket, amount })
+        Ok(RequestPortion { text, bucket, unit: terms.unit, local_bucket, amount })
     }
 
     /// Handles the result of a reservation. The request proceeds only after it is journaled.
@@ -109,10 +116,10 @@ impl World {
         let got = match result {
             Ok(got) => got,
             Err(refused) => {
-                let part = &request.parts[refused.part];
-                let then = texts::then(self.rule(part.bucket.budget).on_exhausted);
+                let portion = &request.portions[refused.portion];
+                let then = texts::then(self.rule(portion.bucket.budget).on_exhausted);
                 let why = texts::refusal(refused.reason);
-                let text = part.text.clone();
+                let text = portion.text.clone();
                 if self.node(node)?.life()?.holds.contains_key(name) {
                     self.say(format!("{name} gets no more of {text}: {why}"));
                 } else {
@@ -124,7 +131,7 @@ impl World {
         let one = self.node(node)?;
         let session = one.life()?.session;
         if let Some(before) = one.life()?.holds.get_mut(name) {
-            let was: Vec<_> = before.hold.reserved_parts().collect();
+            let was: Vec<_> = before.hold.reserved_portions().collect();
             before.hold.merge(got);
             let held = one.life()?.holds.remove(name).expect("it was just there");
             one.journal_extended(&held, &was)?;
@@ -142,17 +149,21 @@ impl World {
     fn say_held(&mut self, node: &str, name: &str) -> Result<(), String> {
         let held = self.held(node, name)?;
         let lent = |at: usize| {
-            held.hold.reserved_parts().filter(|part| part.part == at).map(|part| part.allowance).sum()
+            held.hold
+                .reserved_portions()
+                .filter(|portion| portion.portion == at)
+                .map(|portion| portion.allowance)
+                .sum()
         };
-        let parts = held.request.parts.iter().enumerate().map(|(at, part)| {
-            let amount = texts::amount(&part.unit, i128::from(held.hold.amount(at)));
+        let portions = held.request.portions.iter().enumerate().map(|(at, portion)| {
+            let amount = texts::amount(&portion.unit, i128::from(held.hold.amount(at)));
             match lent(at) {
-                0 => format!("{amount} of {}", part.text),
-                lent => format!("{amount} of {} ({lent} without a lease)", part.text),
+                0 => format!("{amount} of {}", portion.text),
+                lent => format!("{amount} of {} ({lent} without a lease)", portion.text),
             }
         });
-        let parts: Vec<String> = parts.collect();
-        self.say(format!("{name} holds {}", parts.join(", ")));
+        let portions: Vec<String> = portions.collect();
+        self.say(format!("{name} holds {}", portions.join(", ")));
         Ok(())
     }
 
@@ -178,8 +189,8 @@ impl World {
         words.done()?;
         let now = self.clock(node)?;
         let mut held = self.take_held(node, &name)?;
-        more.resize(held.request.parts.len(), *more.last().ok_or("expected how much more")?);
-        let before: Vec<_> = held.hold.reserved_parts().collect();
+        more.resize(held.request.portions.len(), *more.last().ok_or("expected how much more")?);
+        let before: Vec<_> = held.hold.reserved_portions().collect();
         let result = held.hold.extend(&more, now);
         let request = held.request.clone();
         let one = self.node(node)?;
@@ -192,18 +203,18 @@ impl World {
             Err(refused) => refused,
         };
         let mut request = request;
-        request.parts.iter_mut().zip(&more).for_each(|(part, more)| part.amount = *more);
+        request.portions.iter_mut().zip(&more).for_each(|(portion, more)| portion.amount = *more);
         let wallet = Arc::clone(&self.node(node)?.life()?.wallet);
         if refused.reason.needs_lease()
             && let wallet::Enqueued::Pending(ticket) =
-                wallet.enqueue(&wallet_parts(&request), now.plus(WAIT_TIMEOUT_MS), now)
+                wallet.enqueue(&wallet_portions(&request), now.plus(WAIT_TIMEOUT_MS), now)
         {
             self.node(node)?.life()?.waits.insert(ticket, Waiting { name: name.clone(), request });
             self.say(format!("{name} waits for more"));
             return Ok(());
         }
-        let part = &request.parts[refused.part].text;
-        self.say(format!("{name} gets no more of {part}: {}", texts::refusal(refused.reason)));
+        let portion = &request.portions[refused.portion].text;
+        self.say(format!("{name} gets no more of {portion}: {}", texts::refusal(refused.reason)));
         Ok(())
     }
 
@@ -214,30 +225,30 @@ impl World {
         let (actual, row) = usage::actual(&mut words, &held.request)?;
         words.done()?;
         // Reserve as much of the excess cost as possible first, so that the journal records what paid for it.
-        for (part, actual) in actual.iter().enumerate() {
-            hold_more(&mut held.hold, part, *actual, now);
+        for (portion, actual) in actual.iter().enumerate() {
+            hold_more(&mut held.hold, portion, *actual, now);
         }
-        let pieces: Vec<_> = held.hold.reserved_parts().collect();
+        let pieces: Vec<_> = held.hold.reserved_portions().collect();
         let paid = split_cost(&pieces, &actual);
-        let parts = pieces
+        let portions = pieces
             .iter()
             .zip(&paid)
-            .map(|(piece, spent)| journal_part(piece, &held.request, *spent))
+            .map(|(piece, spent)| journal_portion(piece, &held.request, *spent))
             .collect();
-        let record = Record::Settled { hold: held.hold.id(), parts: Cow::Owned(parts), key: None, row };
+        let record = Record::Settled { hold: held.hold.id(), portions: Cow::Owned(portions), key: None, row };
         let one = self.node(node)?;
         let is_ours = one.life()?.session == held.session;
         let noted = if is_ours { one.append(&record) } else { Ok(()) };
-        for (at, part) in held.request.parts.iter().enumerate() {
+        for (at, portion) in held.request.portions.iter().enumerate() {
             let overrun: Amount = pieces
                 .iter()
                 .zip(&paid)
-                .filter(|(piece, _)| piece.part == at)
+                .filter(|(piece, _)| piece.portion == at)
                 .map(|(_, paid)| paid.overrun)
                 .sum();
-            let cost = texts::amount(&part.unit, i128::from(actual[at]));
+            let cost = texts::amount(&portion.unit, i128::from(actual[at]));
             let beyond = if overrun > 0 { format!(", {overrun} beyond the lease") } else { String::new() };
-            self.say(format!("{name} did cost {cost} of {}{beyond}", part.text));
+            self.say(format!("{name} did cost {cost} of {}{beyond}", portion.text));
         }
         let key = RowKey { hour: self.now.hour(), ..held.request.key.clone() };
         held.hold.settle(&actual, (key, row));
@@ -285,19 +296,23 @@ impl World {
     }
 }
 
-fn wallet_parts(request: &Request) -> Vec<Part<'_>> {
-    request.parts.iter().map(|part| Part { local_bucket: &part.local_bucket, amount: part.amount }).collect()
+fn wallet_portions(request: &Request) -> Vec<Portion<'_>> {
+    request
+        .portions
+        .iter()
+        .map(|portion| Portion { local_bucket: &portion.local_bucket, amount: portion.amount })
+        .collect()
 }
 
 /// Reserves as much as possible of the amount by which `actual` exceeds the reservation.
-fn hold_more(hold: &mut WalletReservation, part: usize, actual: Amount, now: NodeTime) {
-    let mut lacking = actual.saturating_sub(hold.amount(part));
+fn hold_more(hold: &mut WalletReservation, portion: usize, actual: Amount, now: NodeTime) {
+    let mut lacking = actual.saturating_sub(hold.amount(portion));
     let mut step = lacking.next_power_of_two();
     while step > 0 && lacking > 0 {
-        let mut more = vec![0; part + 1];
-        more[part] = step.min(lacking);
+        let mut more = vec![0; portion + 1];
+        more[portion] = step.min(lacking);
         if hold.extend(&more, now).is_ok() {
-            lacking -= more[part];
+            lacking -= more[portion];
         } else {
             step /= 2;
         }

@@ -1,4 +1,4 @@
-//! Parses a request's actual cost, given per part or as tokens by kind, and converts it to each part's unit.
+//! Parses a request's actual cost, given per portion or as tokens by kind, and converts it to each portion's unit.
 
 use tollgate_ratelimit::unit::{Amount, Measured, Unit};
 use tollgate_ratelimit::{Row, Usage};
@@ -25,7 +25,7 @@ pub(crate) fn max_usage(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {
     (usage, cost_nano_usd)
 }
 
-/// Parses a request's actual cost: the amount per part, and the ledger row.
+/// Parses a request's actual cost: the amount per portion, and the ledger row.
 pub(crate) fn actual(words: &mut Args, request: &Request) -> Result<(Vec<Amount>, Row), String> {
     if !words.is_empty() {
         return by_amounts(words, request);
@@ -41,7 +41,7 @@ pub(crate) fn actual(words: &mut Args, request: &Request) -> Result<(Vec<Amount>
     usage.total = usage.input + usage.output;
     let cost_nano_usd = count("cost")?;
     let result = count("result")?;
-    let sources = request.parts.iter().filter_map(|part| match &part.unit {
+    let sources = request.portions.iter().filter_map(|portion| match &portion.unit {
         Unit::Expression(source) => Some((source.clone(), result)),
         Unit::Requests
         | Unit::InputTokens
@@ -53,7 +53,7 @@ pub(crate) fn actual(words: &mut Args, request: &Request) -> Result<(Vec<Amount>
     });
     let expressions: Vec<(String, Amount)> = sources.collect();
     let measured = Measured { usage, cost_nano_usd, expressions: &expressions };
-    let amounts = request.parts.iter().map(|part| part.unit.of(&measured));
+    let amounts = request.portions.iter().map(|portion| portion.unit.of(&measured));
     let amounts: Option<Vec<Amount>> = amounts.collect();
     let row = Row { requests: 1, usage, cost_nano_usd, ..Row::default() };
     Ok((amounts.ok_or("an expression that nobody evaluated")?, row))
@@ -64,15 +64,15 @@ fn by_amounts(words: &mut Args, request: &Request) -> Result<(Vec<Amount>, Row),
     while !words.is_empty() {
         amounts.push(words.number("what it did cost")?);
     }
-    let parts = request.parts.len();
+    let portions = request.portions.len();
     if amounts.len() == 1 {
-        amounts.resize(parts, amounts[0]);
+        amounts.resize(portions, amounts[0]);
     }
-    if amounts.len() != parts {
-        return Err(format!("expected one amount, or one for each of {parts} parts"));
+    if amounts.len() != portions {
+        return Err(format!("expected one amount, or one for each of {portions} parts"));
     }
     let units: Vec<(&Unit, Amount)> =
-        request.parts.iter().map(|part| &part.unit).zip(amounts.iter().copied()).collect();
+        request.portions.iter().map(|portion| &portion.unit).zip(amounts.iter().copied()).collect();
     let (usage, cost_nano_usd) = max_usage(&units);
     Ok((amounts, Row { requests: 1, usage, cost_nano_usd, ..Row::default() }))
 }

@@ -10,10 +10,10 @@ use serde::Deserialize;
 use super::ModelRules;
 use crate::endpoint::Schema;
 
-static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
+static ROWS: LazyLock<Vec<BuiltInRule>> = LazyLock::new(|| {
     let lines = include_str!("built_in.txt").lines().filter(|line| line.starts_with('{'));
     let parse = |line| {
-        let mut row: Row = serde_json::from_str(line).expect("a test parses every line");
+        let mut row: BuiltInRule = serde_json::from_str(line).expect("a test parses every line");
         row.models = row.models.iter().flat_map(|pattern| expand_braces(pattern)).collect();
         row
     };
@@ -38,7 +38,7 @@ impl From<Schema> for Host<'_> {
 /// A line of `built_in.txt`. An empty list of schemas or presets matches any.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Row {
+struct BuiltInRule {
     models: Vec<String>,
     #[serde(default)]
     schemas: Vec<String>,
@@ -57,7 +57,7 @@ impl ModelRules {
     }
 }
 
-impl Row {
+impl BuiltInRule {
     fn applies_to(&self, host: Host<'_>, name: &str) -> bool {
         let allows = |listed: &[String], value: Option<&str>| {
             listed.is_empty() || listed.iter().any(|one| Some(one.as_str()) == value)

@@ -69,7 +69,7 @@ pub(super) async fn last_hour(admin: &Admin, configs: Configs<'_>, changed: &Cha
         };
         let Runs { old, new } = match runs.entry(shape) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(slot) => slot.insert(Runs {
+            Entry::Vacant(vacant) => vacant.insert(Runs {
                 old: dry_run(admin, request, configs.old, configs).await,
                 new: dry_run(admin, request, configs.new, configs).await,
             }),

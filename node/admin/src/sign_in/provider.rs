@@ -108,15 +108,15 @@ impl<'a> Provider<'a> {
 
     /// Like `discover`, but the keys may be out of date.
     pub(super) async fn cached(sign_in: &'a SignIn, cache: &DiscoveryCache) -> Result<Self, ApiError> {
-        let slot = || cache.0.lock();
-        let known = slot()
+        let cached = || cache.0.lock();
+        let known = cached()
             .clone()
             .filter(|(at, known)| at.elapsed() < CACHE_TTL && **known.issuer() == sign_in.issuer);
         if let Some((_, metadata)) = known {
             return Self::new(sign_in, metadata);
         }
         let metadata = fetch_metadata(sign_in).await?;
-        *slot() = Some((Instant::now(), metadata.clone()));
+        *cached() = Some((Instant::now(), metadata.clone()));
         Self::new(sign_in, metadata)
     }
 

@@ -28,12 +28,12 @@ const TEAM_HEADINGS: [&str; 3] = ["team", "teamname", "teams"];
 /// The users of a file, each once.
 #[derive(Debug, Default)]
 pub(super) struct UserFile {
-    pub(super) rows: Vec<Row>,
+    pub(super) rows: Vec<UserRow>,
     pub(super) warnings: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Row {
+pub(super) struct UserRow {
     /// The line number in the file, from 1.
     pub(super) line: u64,
     pub(super) user: String,
@@ -130,7 +130,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<UserFile, FileError> {
     if file.rows.is_empty() { Err(FileError::NoUsers) } else { Ok(file) }
 }
 
-impl Row {
+impl UserRow {
     /// The error if an earlier row of the same user has another team.
     pub(super) fn contradicts(&self, earlier: &Self) -> Option<BadRow> {
         if earlier.team == self.team {
@@ -143,7 +143,7 @@ impl Row {
 
 impl Collector {
     /// Adds a new user. A repeated user is a warning, or a bad row if the team differs.
-    fn add(&mut self, row: Row) {
+    fn add(&mut self, row: UserRow) {
         let Some(&position) = self.positions.get(&row.user) else {
             self.positions.insert(row.user.clone(), self.file.rows.len());
             self.file.rows.push(row);
@@ -286,7 +286,7 @@ impl Layout {
         Ok(())
     }
 
-    fn row(&self, line: u64, record: &StringRecord) -> Result<Row, BadRow> {
+    fn row(&self, line: u64, record: &StringRecord) -> Result<UserRow, BadRow> {
         let width = if self.has_header { self.first.len() } else { 2 };
         // A separator within a field without quotes moves the later fields.
         if record.iter().skip(width).any(|cell| !cell.trim().is_empty()) {
@@ -306,7 +306,7 @@ impl Layout {
             None | Some(Err(NameError::Empty)) => None,
             Some(team) => Some(team.map_err(|error| invalid("team", error))?),
         };
-        Ok(Row { line, user, team })
+        Ok(UserRow { line, user, team })
     }
 }
 

@@ -8,7 +8,7 @@ use super::*;
 /// The rows as `line:user:team`, or the error.
 fn outcome(bytes: &[u8]) -> String {
     let describe =
-        |Row { line, user, team }: &Row| format!("{line}:{user}:{}", team.as_deref().unwrap_or("-"));
+        |UserRow { line, user, team }: &UserRow| format!("{line}:{user}:{}", team.as_deref().unwrap_or("-"));
     match read(bytes) {
         Ok(file) => file.rows.iter().map(describe).collect::<Vec<_>>().join(" "),
         Err(error) => error.to_string(),

@@ -15,7 +15,7 @@ use tollgate_config::people::People;
 use tollgate_crds::{Consumer, Snapshot};
 use tollgate_identity::{person, secret};
 
-use super::user_file::{self, BadRow, FileError, Row};
+use super::user_file::{self, BadRow, FileError, UserRow};
 use crate::admin_request::{AdminRequest, RequestBody};
 use crate::forms::{self, Written};
 use crate::names::{self, Kind, KnownNames};
@@ -140,7 +140,7 @@ impl Importer<'_> {
         self.by_user.get(&user.to_lowercase()).map_or(&[], Vec::as_slice)
     }
 
-    fn import(&self, rows: &[Row]) -> Result<(Written, Outcome), ApiError> {
+    fn import(&self, rows: &[UserRow]) -> Result<(Written, Outcome), ApiError> {
         let mut written = Written::default();
         let mut outcome = Outcome::default();
         let mut bad_rows = Vec::new();
@@ -162,10 +162,15 @@ impl Importer<'_> {
 
     /// Returns the rows with the spellings to use, and with the default team. Of the rows that then have the same user,
     /// only the first is kept.
-    fn resolve_names(&self, rows: &[Row], outcome: &mut Outcome, bad_rows: &mut Vec<BadRow>) -> Vec<Row> {
+    fn resolve_names(
+        &self,
+        rows: &[UserRow],
+        outcome: &mut Outcome,
+        bad_rows: &mut Vec<BadRow>,
+    ) -> Vec<UserRow> {
         let mut teams = KnownNames::new(self.snapshot, Kind::Team);
         let mut users = KnownNames::new(self.snapshot, Kind::User);
-        let mut resolved: Vec<Row> = Vec::new();
+        let mut resolved: Vec<UserRow> = Vec::new();
         let mut positions: BTreeMap<String, usize> = BTreeMap::new();
         for row in rows {
             let user = users.resolve(&row.user);
@@ -178,7 +183,7 @@ impl Importer<'_> {
                 }
             }
 
-            let row = Row { line: row.line, user: user.name, team: team.map(|team| team.name) };
+            let row = UserRow { line: row.line, user: user.name, team: team.map(|team| team.name) };
             if let Some(&position) = positions.get(&row.user) {
                 bad_rows.extend(row.contradicts(&resolved[position]));
                 continue;
@@ -191,7 +196,10 @@ impl Importer<'_> {
 
     /// Returns what happens to a user, and their Consumer if it changes. Without a `team`, an existing user stays in
     /// theirs.
-    fn import_user(&self, Row { line, user, team }: &Row) -> Result<(ImportedUser, Option<Value>), BadRow> {
+    fn import_user(
+        &self,
+        UserRow { line, user, team }: &UserRow,
+    ) -> Result<(ImportedUser, Option<Value>), BadRow> {
         let bad = |reason: String| BadRow { line: *line, reason };
         if self.people.check_user(user).is_err() {
             return Err(bad(format!("{user} is offboarded")));

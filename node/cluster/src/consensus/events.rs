@@ -6,7 +6,7 @@ use tokio::sync::{broadcast, watch};
 use tollgate_ratelimit::quota_state::outcome::LeaseNotification;
 
 use crate::raft::state_machine::Event;
-use crate::state::Part;
+use crate::state::Section;
 
 /// Notifications buffered for a slow subscriber. They are hints: losing one causes a delay, never an incorrect result.
 const MAX_NOTIFICATIONS: usize = 1_024;
@@ -53,9 +53,9 @@ impl Events {
                 let _no_subscribers = self.notifications.send(notifications.into());
             }
             Event::Changed(part) => self.changes.send_modify(|changes| match part {
-                Part::Cluster => changes.cluster += 1,
-                Part::Nodes => changes.nodes += 1,
-                Part::Resources => changes.resources += 1,
+                Section::Cluster => changes.cluster += 1,
+                Section::Nodes => changes.nodes += 1,
+                Section::Resources => changes.resources += 1,
             }),
             Event::Replaced => self.changes.send_modify(|changes| {
                 changes.cluster += 1;

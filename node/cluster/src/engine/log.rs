@@ -1,7 +1,7 @@
 //! The handle used to read and write the log.
 //!
 //! Each change updates the in-memory `State` at once and queues a job for the writer thread. `State` has the range of
-//! indexes, the *slots* (small metadata values, such as the vote) and the *tail* (a cache of the newest entries).
+//! indexes, the *meta keys* (small metadata values, such as the vote) and the *tail* (a cache of the newest entries).
 
 use std::io;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::queue::{self, Job, Operation, Queue, State};
 use super::writer::SyncCallback;
-use super::{Record, Slot};
+use super::{MetaKey, Record};
 
 /// A handle to a log whose engine is owned by a [writer](super::writer). Clones share the same log.
 #[derive(Clone)]
@@ -73,10 +73,10 @@ impl Log {
     }
 
     /// Stores a value, which is durable when this returns.
-    pub async fn save(&self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
+    pub async fn save(&self, meta_key: MetaKey, value: Vec<u8>) -> io::Result<()> {
         let (sender, outcome) = oneshot::channel();
         let done: SyncCallback = Box::new(move |result| drop(sender.send(result)));
-        self.put(slot, value, Some(done)).await?;
+        self.put(meta_key, value, Some(done)).await?;
         outcome.await.unwrap_or_else(|_| Err(queue::closed_error()))
     }
 
@@ -89,13 +89,13 @@ impl Log {
     }
 
     /// Stores a value, which becomes durable with the next sync or when the log becomes idle.
-    pub async fn save_unsynced(&self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
-        self.put(slot, value, None).await
+    pub async fn save_unsynced(&self, meta_key: MetaKey, value: Vec<u8>) -> io::Result<()> {
+        self.put(meta_key, value, None).await
     }
 
-    /// Returns the latest value of a slot, even if it is not durable yet.
-    pub fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.queue.lock_if_open()?.slots.get(&slot).cloned())
+    /// Returns the latest value of a meta key, even if it is not durable yet.
+    pub fn read(&self, meta_key: MetaKey) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.queue.lock_if_open()?.meta_keys.get(&meta_key).cloned())
     }
 
     /// Returns the current entries in `first..end`, in order and without gaps. The range is clamped to the log.
@@ -143,11 +143,11 @@ impl Log {
         self.queue.wakeup.notified().await;
     }
 
-    /// Queues a slot's new value. `done`, if given, is called once the value is durable.
-    async fn put(&self, slot: Slot, value: Vec<u8>, done: Option<SyncCallback>) -> io::Result<()> {
+    /// Queues a meta key's new value. `done`, if given, is called once the value is durable.
+    async fn put(&self, meta_key: MetaKey, value: Vec<u8>, done: Option<SyncCallback>) -> io::Result<()> {
         let job = |state: &mut State| {
-            state.slots.insert(slot, value.clone());
-            (Operation::Put(slot, value), done)
+            state.meta_keys.insert(meta_key, value.clone());
+            (Operation::Put(meta_key, value), done)
         };
         self.enqueue(0, job).await
     }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{LogEngine, Record, Slot, check_follows};
+use super::{LogEngine, MetaKey, Record, check_follows};
 
 /// A simulated disk that outlives its engines. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ struct Contents {
     entries: BTreeMap<u64, Vec<u8>>,
     /// The last purged index.
     purged: Option<u64>,
-    slots: BTreeMap<Slot, Vec<u8>>,
+    meta_keys: BTreeMap<MetaKey, Vec<u8>>,
 }
 
 /// The unit that is written atomically.
@@ -51,7 +51,7 @@ enum Change {
     Append(Record),
     TruncateAfter(Option<u64>),
     Purge(u64),
-    Put(Slot, Vec<u8>),
+    Put(MetaKey, Vec<u8>),
 }
 
 impl MemoryDisk {
@@ -123,8 +123,8 @@ impl Contents {
                 self.entries = self.entries.split_off(&last.saturating_add(1));
                 self.purged = self.purged.max(Some(*last));
             }
-            Change::Put(slot, value) => {
-                self.slots.insert(*slot, value.clone());
+            Change::Put(meta_key, value) => {
+                self.meta_keys.insert(*meta_key, value.clone());
             }
         }
     }
@@ -187,13 +187,13 @@ impl LogEngine for MemoryEngine {
         self.record_change(&Change::Purge(last))
     }
 
-    fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
-        self.record_change(&Change::Put(slot, value.to_vec()))
+    fn put(&mut self, meta_key: MetaKey, value: &[u8]) -> io::Result<()> {
+        self.record_change(&Change::Put(meta_key, value.to_vec()))
     }
 
-    fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
+    fn read(&self, meta_key: MetaKey) -> io::Result<Option<Vec<u8>>> {
         drop(self.lock_if_usable()?);
-        Ok(self.current.slots.get(&slot).cloned())
+        Ok(self.current.meta_keys.get(&meta_key).cloned())
     }
 
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {

@@ -25,10 +25,10 @@ pub trait LogEngine: Send + 'static {
     fn purge(&mut self, last: u64) -> io::Result<()>;
 
     /// Stores a small metadata value: the vote, or the last committed or purged entry.
-    fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()>;
+    fn put(&mut self, meta_key: MetaKey, value: &[u8]) -> io::Result<()>;
 
-    /// Returns the value stored in a slot.
-    fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>>;
+    /// Returns the value stored in a meta key.
+    fn read(&self, meta_key: MetaKey) -> io::Result<Option<Vec<u8>>>;
 
     /// Returns the entries in `first..end`, in order and without gaps. Returns fewer only if the log ends first.
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>>;
@@ -58,7 +58,7 @@ pub struct Record {
 
 /// Keys of the metadata stored with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Slot {
+pub enum MetaKey {
     /// The candidate that this node voted for, and the term.
     Vote,
     /// The last entry that is known to be committed.
@@ -67,8 +67,8 @@ pub enum Slot {
     Purged,
 }
 
-impl Slot {
-    /// Every slot.
+impl MetaKey {
+    /// Every meta key.
     pub const ALL: [Self; 3] = [Self::Vote, Self::Committed, Self::Purged];
 }
 

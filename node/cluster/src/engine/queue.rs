@@ -9,7 +9,7 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 
 use super::tail::Tail;
 use super::writer::SyncCallback;
-use super::{LogEngine, Record, Slot};
+use super::{LogEngine, MetaKey, Record};
 
 /// Queue capacity: one unit per job plus one per KiB of entries. Small enough that all queued entries fit in the tail
 /// cache.
@@ -33,7 +33,7 @@ pub(super) struct State {
     /// The first and last index in the log.
     pub(super) range: Option<(u64, u64)>,
     /// The latest metadata values, such as the vote.
-    pub(super) slots: BTreeMap<Slot, Vec<u8>>,
+    pub(super) meta_keys: BTreeMap<MetaKey, Vec<u8>>,
     pub(super) closed: bool,
     failure: Option<(io::ErrorKind, String)>,
 }
@@ -50,7 +50,7 @@ pub(super) enum Operation {
     Append(Vec<Record>),
     TruncateAfter(Option<u64>),
     Purge(u64),
-    Put(Slot, Vec<u8>),
+    Put(MetaKey, Vec<u8>),
     /// Changes nothing. Its callback waits for the earlier operations.
     Sync,
     Read {
@@ -67,15 +67,15 @@ pub(super) fn units(bytes: usize) -> u32 {
 
 impl Queue {
     pub(super) fn new(engine: &dyn LogEngine) -> io::Result<Self> {
-        let mut slots = BTreeMap::new();
-        for slot in Slot::ALL {
-            if let Some(value) = engine.read(slot)? {
-                slots.insert(slot, value);
+        let mut meta_keys = BTreeMap::new();
+        for meta_key in MetaKey::ALL {
+            if let Some(value) = engine.read(meta_key)? {
+                meta_keys.insert(meta_key, value);
             }
         }
         let range = engine.range()?;
         let state =
-            State { jobs: Vec::new(), tail: Tail::default(), range, slots, closed: false, failure: None };
+            State { jobs: Vec::new(), tail: Tail::default(), range, meta_keys, closed: false, failure: None };
         let capacity = Semaphore::new(CAPACITY_UNITS as usize);
         Ok(Self { state: Mutex::new(state), wakeup: Notify::new(), capacity })
     }

@@ -166,7 +166,7 @@ impl Writer {
             Operation::Append(entries) => self.engine.append(&entries),
             Operation::TruncateAfter(last) => self.engine.truncate_after(last),
             Operation::Purge(last) => self.engine.purge(last),
-            Operation::Put(slot, value) => self.engine.put(slot, &value),
+            Operation::Put(meta_key, value) => self.engine.put(meta_key, &value),
             // This job only carries a callback, which makes `run_batch` sync.
             Operation::Sync => Ok(()),
             Operation::Read { first, end, reply } => {

@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::engine::log::Log;
-use crate::engine::{Record, Slot};
+use crate::engine::{MetaKey, Record};
 
 /// Maximum size of the entries in one message to a follower. Below gRPC's default message limit of 4 MiB.
 const MAX_BATCH_BYTES: usize = 2 << 20;
@@ -38,12 +38,12 @@ impl<C: RaftTypeConfig> LogStore<C> {
     /// Wraps a newly opened log and completes a purge that a crash interrupted. Fails if committed entries are missing.
     pub async fn open(log: Log) -> io::Result<Self> {
         let store = Self { log, types: PhantomData };
-        if let Some(purged) = store.read_slot::<LogIdOf<C>>(Slot::Purged)? {
+        if let Some(purged) = store.read_meta_key::<LogIdOf<C>>(MetaKey::Purged)? {
             // The purged id is written before the entries are deleted, so they may still exist after a crash.
             store.log.purge(purged.index()).await?;
         }
         let last = store.state().await?.last_log_id;
-        if let Some(committed) = store.read_slot::<LogIdOf<C>>(Slot::Committed)?
+        if let Some(committed) = store.read_meta_key::<LogIdOf<C>>(MetaKey::Committed)?
             && last.as_ref().is_none_or(|last| last.index() < committed.index())
         {
             let found = last.map_or("none".to_owned(), |last| last.to_string());
@@ -56,7 +56,7 @@ impl<C: RaftTypeConfig> LogStore<C> {
 
     /// The IDs of the last purged entry and of the last entry. If the log is empty, both are the last purged one.
     async fn state(&self) -> io::Result<LogState<C>> {
-        let last_purged_log_id = self.read_slot::<LogIdOf<C>>(Slot::Purged)?;
+        let last_purged_log_id = self.read_meta_key::<LogIdOf<C>>(MetaKey::Purged)?;
         let last = match self.log.range()? {
             Some((_, last)) => self.log.entries(last, last.saturating_add(1)).await?.pop(),
             None => None,
@@ -68,11 +68,11 @@ impl<C: RaftTypeConfig> LogStore<C> {
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
-    /// Reads and decodes a slot: one of the metadata values that are stored beside the entries.
-    fn read_slot<T: DeserializeOwned>(&self, slot: Slot) -> io::Result<Option<T>> {
-        let bytes = self.log.read(slot)?;
+    /// Reads and decodes a meta key: one of the metadata values that are stored beside the entries.
+    fn read_meta_key<T: DeserializeOwned>(&self, meta_key: MetaKey) -> io::Result<Option<T>> {
+        let bytes = self.log.read(meta_key)?;
         let parsed = bytes.map(|bytes| postcard::from_bytes(&bytes)).transpose();
-        parsed.map_err(|error| corruption(format!("{slot:?}: {error}")))
+        parsed.map_err(|error| corruption(format!("{meta_key:?}: {error}")))
     }
 }
 
@@ -110,7 +110,7 @@ impl<C: RaftTypeConfig> RaftLogReader<C> for LogStore<C> {
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<C>>, io::Error> {
-        self.read_slot(Slot::Vote)
+        self.read_meta_key(MetaKey::Vote)
     }
 }
 
@@ -126,18 +126,18 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for LogStore<C> {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<C>) -> Result<(), io::Error> {
-        self.log.save(Slot::Vote, encode(vote)?).await
+        self.log.save(MetaKey::Vote, encode(vote)?).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         match committed {
-            Some(committed) => self.log.save_unsynced(Slot::Committed, encode(&committed)?).await,
+            Some(committed) => self.log.save_unsynced(MetaKey::Committed, encode(&committed)?).await,
             None => Ok(()),
         }
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
-        self.read_slot(Slot::Committed)
+        self.read_meta_key(MetaKey::Committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<C>) -> Result<(), io::Error>
@@ -156,7 +156,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for LogStore<C> {
     }
 
     async fn purge(&mut self, log_id: LogIdOf<C>) -> Result<(), io::Error> {
-        self.log.save_unsynced(Slot::Purged, encode(&log_id)?).await?;
+        self.log.save_unsynced(MetaKey::Purged, encode(&log_id)?).await?;
         self.log.purge(log_id.index()).await
     }
 }

@@ -14,7 +14,7 @@ use super::snapshot::{self, Install, LatestSnapshot, SnapshotBuilder};
 use super::types::{LogPosition, Memberships, RaftTypes, SnapshotMetadata, StateSnapshot};
 use crate::snapshots::{SnapshotFile, SnapshotPosition, SnapshotStore};
 use crate::state::snapshot::RestoreError;
-use crate::state::{Part, State};
+use crate::state::{Section, State};
 
 /// A node's state machine.
 pub struct StateMachine {
@@ -51,7 +51,7 @@ pub enum Event {
     /// connected to it.
     Notifications(Vec<LeaseNotification>),
     /// A part of the state changed.
-    Changed(Part),
+    Changed(Section),
     /// A snapshot from another node replaced the entire state.
     Replaced,
 }

@@ -12,7 +12,7 @@
 //!
 //! A group goes through the phases `Forming`, `Open` and `Closing`, or is `Lost` if the global leader abandons it.
 //! *Notices* tell the group about changes in the global quota state, such as new budgets. *Reports* go the other way,
-//! and carry the group's usage as ledger *rows*.
+//! and carry the group's usage as ledger rows.
 //!
 //! The global quota state treats a group like a node session, so a group's ID is a `SessionId`.
 

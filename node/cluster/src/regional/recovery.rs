@@ -82,8 +82,8 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
         .await;
     // Several voters may have sent a list. Only the one whose list was accepted submits its rows.
     if wait_for_list(setup, group).await.is_some_and(|ended| ended.listed_by == Some(by)) {
-        let parts = rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect();
-        submit(setup, group, None, parts).await?;
+        let chunks = rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect();
+        submit(setup, group, None, chunks).await?;
     }
     // An unreadable log is still an error, which keeps the directory.
     state.map(drop)
@@ -112,8 +112,8 @@ async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     let journals = spawn_blocking(move || unreported_rows(&directory, boot, &sessions))
         .await
         .map_err(io::Error::other)??;
-    for (session, parts) in journals {
-        submit(setup, group, Some(session), parts).await?;
+    for (session, chunks) in journals {
+        submit(setup, group, Some(session), chunks).await?;
     }
     Ok(())
 }
@@ -132,16 +132,16 @@ async fn wait_for_list(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     }
 }
 
-/// Submits rows in numbered parts. `source` is the session whose journal they are from, or `None` for the group's log.
+/// Submits rows in numbered chunks. `source` is the session whose journal they are from, or `None` for the group's log.
 async fn submit(
     setup: &Setup,
     group: SessionId,
     source: Option<SessionId>,
-    parts: Vec<Vec<(RowKey, Row)>>,
+    chunks: Vec<Vec<(RowKey, Row)>>,
 ) -> io::Result<()> {
-    for (part, rows) in (0..).zip(parts) {
+    for (chunk, rows) in (0..).zip(chunks) {
         let count = rows.len();
-        let command = RegionCommand::RecoverRows { group, source, part, rows };
+        let command = RegionCommand::RecoverRows { group, source, chunk, rows };
         if let Outcome::Rejected(rejected) = write_until_applied(&setup.global_forward, command.into()).await
         {
             return Err(io::Error::other(rejected));

@@ -76,12 +76,12 @@ pub struct Effect {
     /// Notifications for sessions on any node. They are hints: losing one causes a delay, never an incorrect result.
     pub notifications: Vec<LeaseNotification>,
     /// The part that changed, not counting quotas, which change all the time.
-    pub changed: Option<Part>,
+    pub changed: Option<Section>,
 }
 
 /// A part of the state that can be watched for changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum Section {
     /// The cluster settings.
     Cluster,
     /// The registered nodes.
@@ -153,28 +153,30 @@ impl State {
             Proposal::Keys(change) => return self.change_keys(index, change),
 
             // These change one part of the state, after which the quota state's settings are refreshed.
-            Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Part::Cluster),
-            Proposal::Change(change) => (self.change_setting(index, change)?, Part::Cluster),
-            Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
-            Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
+            Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Section::Cluster),
+            Proposal::Change(change) => (self.change_setting(index, change)?, Section::Cluster),
+            Proposal::Register(request) => (self.nodes.register(index, request)?, Section::Nodes),
+            Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Section::Nodes),
             Proposal::Presence(change) => {
                 self.nodes.change_presence(change)?;
-                (Applied::Nothing, Part::Nodes)
+                (Applied::Nothing, Section::Nodes)
             }
-            Proposal::Edit(edits) => (self.resources.edit(index, edits, self.capacity())?, Part::Resources),
+            Proposal::Edit(edits) => {
+                (self.resources.edit(index, edits, self.capacity())?, Section::Resources)
+            }
             Proposal::AuditedEdit(edits, audit_entries) => {
                 let applied = self.resources.edit(index, edits, self.capacity())?;
                 for change in audit_entries {
                     self.history.audit(change);
                 }
-                (applied, Part::Resources)
+                (applied, Section::Resources)
             }
-            Proposal::RecordedEdit(edit) => (self.apply_recorded_edit(index, edit)?, Part::Resources),
+            Proposal::RecordedEdit(edit) => (self.apply_recorded_edit(index, edit)?, Section::Resources),
             Proposal::FilesLoaded(loaded) => {
                 let nodes = &self.nodes;
                 self.file_versions
                     .record(*loaded, |node| nodes.node(node).is_some() || nodes.is_expired(node));
-                (Applied::Nothing, Part::Resources)
+                (Applied::Nothing, Section::Resources)
             }
         };
         self.configure_quota_state();
@@ -348,14 +350,14 @@ impl State {
         let applied = self.nodes.forget(removal)?;
         let notifications = quota::forget(&mut self.quota, removal.node, removal.at);
         self.configure_quota_state();
-        Ok(Effect { applied, notifications, changed: Some(Part::Nodes) })
+        Ok(Effect { applied, notifications, changed: Some(Section::Nodes) })
     }
 
     fn change_keys(&mut self, index: u64, change: &KeyChange) -> Result<Effect, Refused> {
         match change {
             KeyChange::Report { node, holder } => {
                 self.keys.report(*node, *holder, &self.nodes)?;
-                Ok(Effect::new(Applied::Nothing, Some(Part::Nodes)))
+                Ok(Effect::new(Applied::Nothing, Some(Section::Nodes)))
             }
             KeyChange::Rotate { rotation, authority } => self.rotate(index, rotation, authority.as_ref()),
         }
@@ -380,7 +382,7 @@ impl State {
         }
         self.keys.latest = Some(rotation.clone());
 
-        let mut effect = Effect::new(Applied::Nothing, Some(Part::Cluster));
+        let mut effect = Effect::new(Applied::Nothing, Some(Section::Cluster));
         let expired: Vec<u64> = self.nodes.expired.keys().copied().collect();
         for node in expired {
             effect.notifications.extend(self.forget(NodeRemoval { node, at: rotation.at })?.notifications);
@@ -425,7 +427,7 @@ impl State {
 }
 
 impl Effect {
-    pub(crate) const fn new(applied: Applied, changed: Option<Part>) -> Self {
+    pub(crate) const fn new(applied: Applied, changed: Option<Section>) -> Self {
         Self { applied, notifications: Vec::new(), changed }
     }
 }

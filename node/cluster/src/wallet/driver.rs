@@ -2,7 +2,7 @@
 //! and immediately when a request waits for a lease.
 //!
 //! One batch is in flight at a time. It is appended to the journal, flushed, and then sent until the leader responds.
-//! Each of its *items* is an update for one lease, and its *rows* are usage for the ledger. Batches have increasing
+//! Each of its *items* is an update for one lease, and its rows are usage for the ledger. Batches have increasing
 //! sequence numbers, by which the leader recognizes a resend.
 //!
 //! A node session is identified to the leader by the node and an *incarnation*, a counter in the data directory that

@@ -58,8 +58,9 @@ pub(crate) fn pending_session(identity: &NodeIdentity) -> Opened {
 }
 
 impl ClusterHandles {
-    /// Like `open_session`, for the first session of this run. `pending` are the incarnations of earlier runs that never
-    /// reached a leader, in ascending order. Each of them first gets a session, through which its usage is reported.
+    /// Like `open_session`, for the first session of this run. `pending` are the incarnations of earlier runs that
+    /// never reached a leader, in ascending order. Each of them first gets a session, through which its usage is
+    /// reported.
     pub(super) async fn open_first_session(
         self,
         pending: Vec<u64>,

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The *driver* is a background task that sends *batches* of lease requests and usage to the leader. Usage is reported
-//! as ledger *rows*. A reservation has one *part* for each budget: an amount from that budget's local bucket.
+//! as ledger rows.
 
 mod batcher;
 mod driver;
@@ -42,7 +42,7 @@ use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::{FundingSource, Intent};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
-    Enqueued, ExpectedGrowth, LocalBucket, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
+    Enqueued, ExpectedGrowth, LocalBucket, Portion, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
     Wallet, WalletFull, WalletReservation,
 };
 
@@ -76,13 +76,13 @@ const MAX_LATENCY: Duration = Duration::from_secs(2);
 /// If the disk has taken no write for this long, new requests are refused, so that clients can try another node.
 /// Larger: requests pile up on a dead disk. Smaller: a hiccup gives 503s.
 const MAX_STALL: Duration = Duration::from_secs(10);
-/// The refusal while the journal cannot be written. A refusal must name the part that caused it. This one concerns no
-/// particular part, so it names part 0.
-const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
+/// The refusal while the journal cannot be written. A refusal must name the portion that caused it. This one concerns
+/// no particular portion, so it names portion 0.
+const JOURNAL_FAILED: Refused = Refused { portion: 0, reason: RefusalReason::Unreachable };
 /// The refusal while the wallet shuts down.
-const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
+const DRAINING: Refused = Refused { portion: 0, reason: RefusalReason::Draining };
 /// The refusal while too much usage is unreported.
-const BACKLOG: Refused = Refused { part: 0, reason: RefusalReason::Backlog };
+const BACKLOG: Refused = Refused { portion: 0, reason: RefusalReason::Backlog };
 
 /// The wallet that pays for requests. A node has one for each quota state that it leases from. Clones share the state.
 #[derive(Clone)]
@@ -208,14 +208,14 @@ impl NodeWallet {
         if !shared.wallet.has_room_for(&intent.key) {
             return Err(BACKLOG);
         }
-        let parts = local_buckets
+        let portions = local_buckets
             .iter()
             .zip(amounts)
-            .map(|(local_bucket, amount)| Part { local_bucket, amount: *amount });
-        let parts: SmallVec<[Part<'_>; INLINE_BUDGETS]> = parts.collect();
+            .map(|(local_bucket, amount)| Portion { local_bucket, amount: *amount });
+        let portions: SmallVec<[Portion<'_>; INLINE_BUDGETS]> = portions.collect();
         let max_wait_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
 
-        match shared.reserve(&parts, max_wait_ms).await {
+        match shared.reserve(&portions, max_wait_ms).await {
             Ok(granted) => {
                 let (reservation, write) = Reservation::new(shared, local_buckets, granted, intent);
                 write.with_max_stall(MAX_STALL).await.map_err(|JournalFailed| JOURNAL_FAILED)?;
@@ -238,8 +238,8 @@ impl NodeWallet {
 
     /// Reserves an amount from the wallet's leases, like `reserve`, but without a ledger row or a journal record. The
     /// queues for provider capacity use this. After a crash, the amount may count as either spent or unspent.
-    pub async fn lease(&self, part: Part<'_>, max_wait_ms: u64) -> ReserveResult {
-        self.shared.reserve(&[part], max_wait_ms).await
+    pub async fn lease(&self, portion: Portion<'_>, max_wait_ms: u64) -> ReserveResult {
+        self.shared.reserve(&[portion], max_wait_ms).await
     }
 
     /// Whether the node's configuration is recent enough for this wallet to pay under a strict budget.
@@ -357,16 +357,17 @@ impl NodeWallet {
 }
 
 impl Shared {
-    /// Reserves the parts, each an amount from one local bucket. If they need a new lease, waits up to `max_wait_ms`.
-    async fn reserve(&self, parts: &[Part<'_>], max_wait_ms: u64) -> ReserveResult {
-        let reserved = match self.wallet.reserve(parts, clock::now()) {
+    /// Reserves the portions, each an amount from one local bucket. If they need a new lease, waits up to
+    /// `max_wait_ms`.
+    async fn reserve(&self, portions: &[Portion<'_>], max_wait_ms: u64) -> ReserveResult {
+        let reserved = match self.wallet.reserve(portions, clock::now()) {
             Err(refused) if refused.reason.needs_lease() && max_wait_ms > 0 => {
                 self.counters.waits.fetch_add(1, Ordering::Relaxed);
-                match self.request_quota(parts, max_wait_ms) {
+                match self.request_quota(portions, max_wait_ms) {
                     QuotaRequest::Decided(result) => *result,
                     QuotaRequest::Queued { ticket, receiver } => {
                         let started = Instant::now();
-                        let result = Waiting::begin(self, ticket, parts).wait(receiver).await;
+                        let result = Waiting::begin(self, ticket, portions).wait(receiver).await;
                         histogram!(metric_names::WAIT).record(started.elapsed());
                         result
                     }
@@ -378,13 +379,13 @@ impl Shared {
         reserved
     }
 
-    /// Queues a request for parts that the current leases cannot cover.
-    fn request_quota(&self, parts: &[Part<'_>], max_wait_ms: u64) -> QuotaRequest {
+    /// Queues a request for portions that the current leases cannot cover.
+    fn request_quota(&self, portions: &[Portion<'_>], max_wait_ms: u64) -> QuotaRequest {
         let now = clock::now();
         let (sender, receiver) = oneshot::channel();
         // The wallet calls this before any result can exist, so `dispatch` always finds the sender.
         let register_waiter = |ticket| _ = self.waiting.lock().insert(ticket, sender);
-        match self.wallet.enqueue_with(parts, now.plus(max_wait_ms), now, register_waiter) {
+        match self.wallet.enqueue_with(portions, now.plus(max_wait_ms), now, register_waiter) {
             Enqueued::Pending(ticket) => {
                 self.wake.notify_one();
                 QuotaRequest::Queued { ticket, receiver }
@@ -429,16 +430,16 @@ struct Waiting<'a> {
     shared: &'a Shared,
     /// The request's place in the wallet's queue. `None` once it has a result, so that there is nothing to cancel.
     ticket: Option<Ticket>,
-    parts: &'a [Part<'a>],
+    portions: &'a [Portion<'a>],
 }
 
 impl<'a> Waiting<'a> {
     /// Counts the request as waiting in each local bucket, until the result is dropped.
-    fn begin(shared: &'a Shared, ticket: Ticket, parts: &'a [Part<'a>]) -> Self {
-        for part in parts {
-            part.local_bucket.begin_wait(part.amount);
+    fn begin(shared: &'a Shared, ticket: Ticket, portions: &'a [Portion<'a>]) -> Self {
+        for portion in portions {
+            portion.local_bucket.begin_wait(portion.amount);
         }
-        Self { shared, ticket: Some(ticket), parts }
+        Self { shared, ticket: Some(ticket), portions }
     }
 
     async fn wait(mut self, receiver: oneshot::Receiver<ReserveResult>) -> ReserveResult {
@@ -451,7 +452,7 @@ impl<'a> Waiting<'a> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.parts.iter().for_each(|part| part.local_bucket.end_wait(part.amount));
+        self.portions.iter().for_each(|portion| portion.local_bucket.end_wait(portion.amount));
         if let Some(ticket) = self.ticket.take() {
             self.shared.cancel(ticket);
         }

@@ -1,9 +1,9 @@
 //! The reservation of one request, and its journal records.
 //!
-//! A reservation has one *part* for each budget: an amount from that budget's local bucket. The wallet tracks these
-//! amounts in a *hold*. It splits each part by the lease that pays for it, so one part can have several `ReservedPart`
-//! values. A streaming response can outgrow its reservation, and then asks for an *extension*. A settlement adds the
-//! usage to a ledger *row*, which a *row key* identifies.
+//! A reservation has one portion for each budget: an amount from that budget's local bucket. The wallet tracks these
+//! amounts in a *hold*. It splits each portion by the lease that pays for it, so one portion can have several
+//! `ReservedPortion` values. A streaming response can outgrow its reservation, and then asks for an *extension*. A
+//! settlement adds the usage to a ledger row, which a *row key* identifies.
 //!
 //! Some budgets let a node spend a little without a lease. The wallet calls that its *allowance*, and the journal calls
 //! it *overrun*.
@@ -15,12 +15,12 @@ use std::task::{Context, Poll, ready};
 
 use tokio::sync::oneshot;
 use tollgate_ratelimit::journal::{
-    FundingSource, Intent, Part as JournalPart, Record, Spent as JournalSpent,
+    FundingSource, Intent, Portion as JournalPortion, Record, Spent as JournalSpent,
 };
 use tollgate_ratelimit::quota_state::command::LeaseId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{LocalBucket, Part, Refused, ReservedPart, Ticket, WalletReservation};
+use tollgate_ratelimit::wallet::{LocalBucket, Portion, Refused, ReservedPortion, Ticket, WalletReservation};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::journal::{JournalFailed, PendingWrite};
@@ -62,11 +62,16 @@ impl Reservation {
         intent: &Intent,
     ) -> (Self, PendingWrite) {
         let write = shared.journal.append(|| {
-            // Leave out concurrency limits (slots). A restart counts every journaled part as spent, but the requests of
-            // a dead process no longer run, so their slots must become free.
-            let spendable = hold.reserved_parts().filter(|part| !local_buckets[part.part].has_slots());
-            let parts = spendable.map(|part| to_journal_part(&part, local_buckets)).collect();
-            Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Owned(intent.clone()) }
+            // Leave out concurrency limits (slots). A restart counts every journaled portion as spent, but the requests
+            // of a dead process no longer run, so their slots must become free.
+            let spendable =
+                hold.reserved_portions().filter(|portion| !local_buckets[portion.portion].has_slots());
+            let portions = spendable.map(|portion| to_journal_portion(&portion, local_buckets)).collect();
+            Record::Reserved {
+                hold: hold.id(),
+                portions: Cow::Owned(portions),
+                intent: Cow::Owned(intent.clone()),
+            }
         });
 
         let reservation = Self {
@@ -85,23 +90,24 @@ impl Reservation {
         clock::now()
     }
 
-    /// Returns the amount reserved for one part. A reservation has one part per local bucket.
-    pub fn amount(&self, part: usize) -> Amount {
-        self.hold.as_ref().map_or(0, |hold| hold.amount(part))
+    /// Returns the amount reserved for one portion. A reservation has one portion per local bucket.
+    pub fn amount(&self, portion: usize) -> Amount {
+        self.hold.as_ref().map_or(0, |hold| hold.amount(portion))
     }
 
-    /// Increases each part by the amount in `more`, all or nothing, without waiting.
+    /// Increases each portion by the amount in `more`, all or nothing, without waiting.
     fn extend(&mut self, more: &[Amount], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let Some(hold) = &mut self.hold else { return Err(DRAINING) };
-        let before: Vec<ReservedPart> = hold.reserved_parts().collect();
+        let before: Vec<ReservedPortion> = hold.reserved_portions().collect();
         hold.extend(more, clock::now())?;
         self.shared.wake_if_urgent();
         self.journal_extension(&before, usage, cost_nano_usd);
         Ok(())
     }
 
-    /// Increases each part by the amount in `more`, all or nothing. Waits for a lease if necessary, and then until the
-    /// extension is in the journal. `intent` is the usage and the cost in nano-USD that the journal records with it.
+    /// Increases each portion by the amount in `more`, all or nothing. Waits for a lease if necessary, and then until
+    /// the extension is in the journal. `intent` is the usage and the cost in nano-USD that the journal records with
+    /// it.
     pub fn poll_extend(
         &mut self,
         context: &mut Context<'_>,
@@ -135,9 +141,9 @@ impl Reservation {
                 result @ (Ok(()) | Err(_)) => return Poll::Ready(result),
             }
             let amounts = self.local_buckets.iter().zip(more);
-            let parts: Vec<_> =
-                amounts.map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
-            match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
+            let portions: Vec<_> =
+                amounts.map(|(local_bucket, amount)| Portion { local_bucket, amount: *amount }).collect();
+            match self.shared.request_quota(&portions, EXTEND_TIMEOUT_MS) {
                 QuotaRequest::Queued { ticket, receiver } => {
                     self.pending = Some(PendingExtension { ticket, receiver });
                 }
@@ -165,25 +171,25 @@ impl Reservation {
     fn absorb(&mut self, result: ReserveResult, usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let more = result?;
         let Some(hold) = &mut self.hold else { return Ok(()) };
-        let before: Vec<ReservedPart> = hold.reserved_parts().collect();
+        let before: Vec<ReservedPortion> = hold.reserved_portions().collect();
         hold.merge(more);
         self.journal_extension(&before, usage, cost_nano_usd);
         Ok(())
     }
 
-    /// Appends a journal record with the difference between the parts `before` and the current ones.
-    fn journal_extension(&mut self, before: &[ReservedPart], usage: Usage, cost_nano_usd: Amount) {
+    /// Appends a journal record with the difference between the portions `before` and the current ones.
+    fn journal_extension(&mut self, before: &[ReservedPortion], usage: Usage, cost_nano_usd: Amount) {
         let Some(hold) = &self.hold else { return };
         let write = self.shared.journal.append(|| {
-            let added = difference(before, hold.reserved_parts());
-            let parts = added.map(|part| to_journal_part(&part, &self.local_buckets)).collect();
-            Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd }
+            let added = difference(before, hold.reserved_portions());
+            let portions = added.map(|portion| to_journal_portion(&portion, &self.local_buckets)).collect();
+            Record::Extended { hold: hold.id(), portions: Cow::Owned(portions), usage, cost_nano_usd }
         });
         self.unwritten_extension = Some(write);
     }
 
-    /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`. Returns the write
-    /// of the settlement's record. Until it is written, a restart would count the whole reservation as spent.
+    /// Settles the reservation with the `actual` amount of each portion, and records `row` under `key`. Returns the
+    /// write of the settlement's record. Until it is written, a restart would count the whole reservation as spent.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
         // Taking the hold keeps `Drop` from releasing it.
@@ -195,11 +201,12 @@ impl Reservation {
             // runs within `append`, so that the settlement is recorded before that. Otherwise a restart could count the
             // amount twice.
             let spending = hold.spend(actual);
-            let parts = spending.parts().map(|part| JournalPart {
-                source: funding_source(part.lease, part.part, &self.local_buckets),
-                spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
+            let portions = spending.portions().map(|portion| JournalPortion {
+                source: funding_source(portion.lease, portion.portion, &self.local_buckets),
+                spent: JournalSpent { leased: portion.paid.leased, overrun: portion.paid.overrun },
             });
-            let record = Record::Settled { hold: spending.id(), parts: parts.collect(), key: other_key, row };
+            let record =
+                Record::Settled { hold: spending.id(), portions: portions.collect(), key: other_key, row };
             // Give the row to the wallet, which reports it to the leader.
             spending.record((key, row));
             record
@@ -221,11 +228,11 @@ impl Reservation {
         true
     }
 
-    /// Spends `actual` from one part now, instead of at the end of the request. A budget with a rolling window refills
-    /// only what was spent, so it can then refill while the request runs.
-    pub fn prepay(&mut self, part: usize, actual: Amount) {
+    /// Spends `actual` from one portion now, instead of at the end of the request. A budget with a rolling window
+    /// refills only what was spent, so it can then refill while the request runs.
+    pub fn prepay(&mut self, portion: usize, actual: Amount) {
         if let Some(hold) = &mut self.hold {
-            hold.prepay(part, actual);
+            hold.prepay(portion, actual);
         }
     }
 
@@ -254,36 +261,40 @@ impl Drop for Reservation {
     }
 }
 
-fn to_journal_part(reserved: &ReservedPart, local_buckets: &[Arc<LocalBucket>]) -> JournalPart {
-    JournalPart {
-        source: funding_source(reserved.lease, reserved.part, local_buckets),
+fn to_journal_portion(reserved: &ReservedPortion, local_buckets: &[Arc<LocalBucket>]) -> JournalPortion {
+    JournalPortion {
+        source: funding_source(reserved.lease, reserved.portion, local_buckets),
         spent: JournalSpent { leased: reserved.leased, overrun: reserved.allowance },
     }
 }
 
-/// What pays for a part: its lease, or the bucket itself if the part was reserved before a lease arrived.
-fn funding_source(lease: Option<LeaseId>, part: usize, local_buckets: &[Arc<LocalBucket>]) -> FundingSource {
+/// What pays for a portion: its lease, or the bucket itself if the portion was reserved before a lease arrived.
+fn funding_source(
+    lease: Option<LeaseId>,
+    portion: usize,
+    local_buckets: &[Arc<LocalBucket>],
+) -> FundingSource {
     match lease {
         Some(lease) => FundingSource::Lease(lease),
-        None => FundingSource::Bucket(local_buckets[part].name().clone()),
+        None => FundingSource::Bucket(local_buckets[portion].name().clone()),
     }
 }
 
 /// Returns the amounts that were added to a reservation. The two lists can be compared by position, because an existing
-/// `ReservedPart` only grows and new ones are appended.
+/// `ReservedPortion` only grows and new ones are appended.
 fn difference(
-    before: &[ReservedPart],
-    after: impl Iterator<Item = ReservedPart>,
-) -> impl Iterator<Item = ReservedPart> {
+    before: &[ReservedPortion],
+    after: impl Iterator<Item = ReservedPortion>,
+) -> impl Iterator<Item = ReservedPortion> {
     let added = after.enumerate().map(|(index, current)| match before.get(index) {
-        Some(previous) => ReservedPart {
+        Some(previous) => ReservedPortion {
             leased: current.leased - previous.leased,
             allowance: current.allowance - previous.allowance,
             ..current
         },
         None => current,
     });
-    added.filter(|part| part.leased + part.allowance > 0)
+    added.filter(|portion| portion.leased + portion.allowance > 0)
 }
 
 #[cfg(test)]
@@ -331,8 +342,9 @@ mod tests {
         };
         let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
         let local_buckets: Arc<[_]> = Arc::from([shared.wallet.local_bucket(&bucket, &terms).unwrap()]);
-        let reserve =
-            |amount| shared.wallet.reserve(&[Part { local_bucket: &local_buckets[0], amount }], clock::now());
+        let reserve = |amount| {
+            shared.wallet.reserve(&[Portion { local_bucket: &local_buckets[0], amount }], clock::now())
+        };
         let key = Arc::new(RowKey { consumer: "c".into(), model: "m".into(), backend: "b".into(), hour: 0 });
         let intent = Intent { key: Arc::clone(&key), usage: Usage::default(), cost_nano_usd: 0, prices: 0 };
         let (reservation, _) = Reservation::new(&shared, &local_buckets, reserve(100).unwrap(), &intent);

@@ -204,7 +204,7 @@ impl DesiredState {
                     self.resources.insert(key_of(&blocker), Arc::new(blocker));
                 }
             }
-            btree_map::Entry::Vacant(slot) => _ = slot.insert(resource),
+            btree_map::Entry::Vacant(vacant) => _ = vacant.insert(resource),
         }
     }
 
@@ -243,10 +243,10 @@ impl DesiredState {
                 .get(key)
                 .is_none_or(|stored| stored.entry.source == Source::Files || is_provider_copy(stored));
             if is_free
-                && let btree_map::Entry::Vacant(slot) = self.resources.entry(key.clone())
+                && let btree_map::Entry::Vacant(vacant) = self.resources.entry(key.clone())
                 && let (Some(copy), _problems) = stored.entry.written.load()
             {
-                slot.insert(Arc::new(copy));
+                vacant.insert(Arc::new(copy));
             }
         }
         referenced

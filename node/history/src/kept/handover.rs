@@ -171,8 +171,8 @@ impl Kept {
 
     /// One page of a transfer. It is empty if the transfer has ended.
     pub(crate) fn page(&self, transfer: u64, offset: usize) -> Vec<u8> {
-        let parts = self.transfers().get(&transfer).cloned();
-        parts.map(|parts| wire::page(&parts, offset)).unwrap_or_default()
+        let halves = self.transfers().get(&transfer).cloned();
+        halves.map(|halves| wire::page(&halves, offset)).unwrap_or_default()
     }
 
     /// Fetches and stores a transfer of the node `from`. Returns whether all entries were stored.

@@ -3,7 +3,7 @@
 //! - An *item* is one element of a response's `output`. A client may send it back by its ID. The values that
 //!   Guardrails have masked are kept as items too, under an owner that no client has.
 //! - A *turn* is a request with its response, which a client may continue with `previous_response_id`. It is kept as
-//!   two *parts*, the input and the output. Each part names the one before it, so a conversation is a chain.
+//!   two *halves*, the input and the output. Each half names the one before it, so a conversation is a chain.
 //!
 //! An ID names the node that issued it. Other nodes fetch what they need and keep copies (`kept_peers`). A node passes
 //! entries to a peer when it stops, or if residency forbids it to keep them ([`handover`]).
@@ -69,12 +69,12 @@ pub(crate) struct Settings {
     pub(crate) content_labels: BTreeMap<String, String>,
 }
 
-/// An item, or a part of a turn.
+/// An item, or a half of a turn.
 #[derive(Clone)]
 pub struct Entry {
-    /// The item, or the array of a part's items.
+    /// The item, or the array of a half's items.
     pub json: Bytes,
-    /// The ID of the part before this one.
+    /// The ID of the half before this one.
     pub previous: Option<String>,
     pub provenance: Arc<Provenance>,
 }
@@ -176,12 +176,12 @@ impl Kept {
     }
 
     fn shelf(&self, id: &str) -> &Shelf {
-        if is_part(id) { &self.turns } else { &self.items }
+        if is_half(id) { &self.turns } else { &self.items }
     }
 }
 
 /// Whether an ID is that of a turn's input or output, and not of an item.
-pub fn is_part(id: &str) -> bool {
+pub fn is_half(id: &str) -> bool {
     turns::is_kept(id)
 }
 

@@ -12,7 +12,7 @@ use tollgate_crds::Allowlist;
 
 use super::provenance::Provenance;
 use super::wire::Placed;
-use super::{MAX_ITEM_BYTES, Peer, is_part, shelf};
+use super::{MAX_ITEM_BYTES, Peer, is_half, shelf};
 use crate::peer::{KeptRequest, PeerRequest};
 use crate::residency::NodeLabels;
 
@@ -61,7 +61,7 @@ impl Policy {
     pub(super) fn accepts(&self, Placed { id, entry, .. }: &Placed) -> bool {
         // No node has issued the ID of a masked value. Such values are kept because a Guardrail asks for it.
         let is_wanted = self.keeps_conversations() || items::node_of(id).is_none();
-        let max_bytes = if is_part(id) { self.max_turn_bytes } else { MAX_ITEM_BYTES };
+        let max_bytes = if is_half(id) { self.max_turn_bytes } else { MAX_ITEM_BYTES };
         is_wanted && shelf::fits(entry.bytes(), max_bytes) && self.allows(&entry.provenance)
     }
 }

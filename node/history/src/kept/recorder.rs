@@ -1,8 +1,8 @@
 //! Stores one Responses API request and its response in `Kept`, while the response passes to the client.
 //!
-//! A *turn* is a request with its response. Its input is stored when the recorder starts, and its output when the
-//! response is complete. If no stored output refers to the input, dropping the recorder removes the input again. Each
-//! output *item* is also stored by itself, because a client may refer to it by ID.
+//! A turn's input is stored when the recorder starts, and its output when the response is complete. If no stored output
+//! refers to the input, dropping the recorder removes the input again. Each output *item* is also stored by itself,
+//! because a client may refer to it by ID.
 //!
 //! If residency forbids this node to keep the turn, the recorder collects these entries and deposits them at another
 //! node. The end of the response waits for that, so that the client can continue at once.
@@ -19,7 +19,7 @@ use super::handover::Keepers;
 use super::policy::Policy;
 use super::provenance::Provenance;
 use super::wire::Placed;
-use super::{Entry, Kept, input_id, is_part};
+use super::{Entry, Kept, input_id, is_half};
 use crate::owner::Owner;
 
 /// A request of the Responses API, before earlier turns were added and Guardrails changed it.
@@ -120,7 +120,7 @@ impl Recorder {
         }
         for (id, item) in items::finished(&text) {
             // Items are only ever looked up by IDs that the gateway issued, so others are not stored.
-            if items::node_of(&id).is_some() && !is_part(&id) {
+            if items::node_of(&id).is_some() && !is_half(&id) {
                 self.store(id, item.to_owned().into(), None);
             }
         }
@@ -158,7 +158,7 @@ impl Recorder {
         let kept = Arc::clone(&self.kept);
         Some(Box::pin(async move {
             let refused = kept.deposit(keepers, entries).await;
-            let is_kept = !refused.iter().any(|placed| is_part(&placed.id));
+            let is_kept = !refused.iter().any(|placed| is_half(&placed.id));
             let Some(Withheld { labelled, unlabelled }) = withheld else { return Bytes::new() };
             Bytes::from(if is_kept { labelled } else { unlabelled })
         }))

@@ -1,5 +1,5 @@
-//! Keeps recent entries within a fixed size. The owner that uses the most loses entries first, so that one caller cannot
-//! evict the conversations of the others. An *owner* is the consumer or team that may use an entry.
+//! Keeps recent entries within a fixed size. The owner that uses the most loses entries first, so that one caller
+//! cannot evict the conversations of the others. An *owner* is the consumer or team that may use an entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

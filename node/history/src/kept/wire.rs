@@ -77,14 +77,14 @@ impl Placed {
     }
 }
 
-/// The page of the joined `parts` that starts at `offset`.
-pub(crate) fn page(parts: &[Bytes], offset: usize) -> Vec<u8> {
+/// The page of the joined `halves` that starts at `offset`.
+pub(crate) fn page(halves: &[Bytes], offset: usize) -> Vec<u8> {
     let mut page = Vec::new();
     let mut skipped = offset;
-    for part in parts {
-        let rest = part.get(skipped..).unwrap_or_default();
+    for half in halves {
+        let rest = half.get(skipped..).unwrap_or_default();
         page.extend_from_slice(&rest[..rest.len().min(PAGE_BYTES - page.len())]);
-        skipped = skipped.saturating_sub(part.len());
+        skipped = skipped.saturating_sub(half.len());
         if page.len() == PAGE_BYTES {
             break;
         }

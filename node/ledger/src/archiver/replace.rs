@@ -1,5 +1,5 @@
-//! Replaces the segments that name a person. This node writes and offers the copies, the other nodes fetch them, and the
-//! leader commits them once a quorum has them. An interruption leaves each segment either old or new.
+//! Replaces the segments that name a person. This node writes and offers the copies, the other nodes fetch them, and
+//! the leader commits them once a quorum has them. An interruption leaves each segment either old or new.
 //!
 //! This is how a person's names are replaced with pseudonyms in the ledger. `names` is the [`Pseudonymizer`] for that
 //! person. It is mutable, because it collects the person's consumers from the rows that it sees.

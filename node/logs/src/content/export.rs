@@ -81,8 +81,8 @@ fn read_batch(log_file: &LogFile, first: usize, cipher: &Cipher) -> io::Result<B
     let entries = log_file.open()?;
     let mut output = GzEncoder::new(Vec::new(), Compression::fast());
     let mut entry_count = 0;
-    for slot in log_file.slots(first)? {
-        let entry = slot.read(&entries, usize::MAX)?;
+    for locator in log_file.locators(first)? {
+        let entry = locator.read(&entries, usize::MAX)?;
         if let Some(header) = cipher.header(&entry)
             && let Some(body) = cipher.body(&entry)
         {

@@ -4,16 +4,16 @@
 use std::path::Path;
 
 use super::ContentStore;
-use super::log_file::{LogFile, Slot};
+use super::log_file::{Locator, LogFile};
 use crate::bundle::{Bundle, Destination, Log, Origin};
 
 impl ContentStore {
     /// Whether an inherited file has entries of this request. Other nodes may then have inherited more of them.
     pub fn has_inherited(&self, request_id: &str) -> bool {
-        let hash = Slot::hash_of(request_id);
+        let hash = Locator::hash_of(request_id);
         LogFile::list(&self.setup.directory).iter().any(|(log_file, _)| {
             log_file.origin.is_some()
-                && log_file.slots(0).is_ok_and(|mut slots| slots.any(|slot| slot.hash == hash))
+                && log_file.locators(0).is_ok_and(|mut locators| locators.any(|locator| locator.hash == hash))
         })
     }
 

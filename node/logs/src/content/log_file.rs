@@ -24,8 +24,8 @@ const EXPORTED: &str = "exported";
 /// inherited file is not found before its other parts are there.
 const PARTS: [&str; 3] = [INDEX, EXPORTED, ENTRIES];
 
-/// The size of a slot in the index: the hash of the request ID, the offset and the length.
-const SLOT_BYTES: usize = 8 + 8 + 4;
+/// The size of a locator in the index: the hash of the request ID, the offset and the length.
+const LOCATOR_BYTES: usize = 8 + 8 + 4;
 
 /// A log file, as its path `NAMESPACE/NAME/START_MS-RETENTION_MS-FLAGS` describes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ pub(super) struct LogFile {
 
 /// An item of the index: the position of one entry.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Slot {
+pub(super) struct Locator {
     /// The hash of the request ID.
     pub(super) hash: [u8; 8],
     pub(super) offset: u64,
@@ -153,11 +153,11 @@ impl LogFile {
         Ok(())
     }
 
-    /// Reads the index, skipping the slots before `first`.
-    pub(super) fn slots(&self, first: usize) -> io::Result<impl Iterator<Item = Slot> + use<>> {
+    /// Reads the index, skipping the locators before `first`.
+    pub(super) fn locators(&self, first: usize) -> io::Result<impl Iterator<Item = Locator> + use<>> {
         let index = disk::unless_deleted(fs::read(self.path(INDEX)))?;
-        let count = index.len() / SLOT_BYTES;
-        Ok((first..count).filter_map(move |number| Slot::parse(&index[number * SLOT_BYTES..])))
+        let count = index.len() / LOCATOR_BYTES;
+        Ok((first..count).filter_map(move |number| Locator::parse(&index[number * LOCATOR_BYTES..])))
     }
 
     /// Opens the entries, for reading or erasing them.
@@ -176,7 +176,7 @@ impl LogFile {
         let exported: usize = text.parse().unwrap_or(0);
 
         let index_bytes = fs::metadata(self.path(INDEX)).ok()?.len();
-        let has_more = index_bytes >= ((exported + 1) * SLOT_BYTES) as u64;
+        let has_more = index_bytes >= ((exported + 1) * LOCATOR_BYTES) as u64;
         has_more.then_some(exported)
     }
 
@@ -199,7 +199,7 @@ impl LogFile {
     }
 }
 
-impl Slot {
+impl Locator {
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (hash, rest) = bytes.split_first_chunk()?;
         let (offset, rest) = rest.split_first_chunk()?;
@@ -225,14 +225,14 @@ impl Slot {
 }
 
 impl Appender {
-    /// Writes an entry and its slot. An error may leave a partial entry, so the appender must then be dropped.
+    /// Writes an entry and its locator. An error may leave a partial entry, so the appender must then be dropped.
     pub(super) fn append(&mut self, request_id: &str, entry: &[u8]) -> io::Result<()> {
         let length = u32::try_from(entry.len()).map_err(io::Error::other)?;
         self.entries.write_all(entry)?;
 
-        let slot =
-            [&Slot::hash_of(request_id)[..], &self.bytes.to_le_bytes(), &length.to_le_bytes()].concat();
-        self.index.write_all(&slot)?;
+        let locator =
+            [&Locator::hash_of(request_id)[..], &self.bytes.to_le_bytes(), &length.to_le_bytes()].concat();
+        self.index.write_all(&locator)?;
         self.bytes += u64::from(length);
         Ok(())
     }

@@ -9,7 +9,7 @@
 //! it may exceed the size limit or wait in the queue for a working disk, and its ContentLog refuses requests meanwhile.
 //!
 //! A ContentLog is a resource, called `policy` in the code. An *entry* is an encrypted header and body, such as one
-//! prompt. Each log file belongs to one ContentLog, and has an index with a `Slot` for each entry.
+//! prompt. Each log file belongs to one ContentLog, and has an index with a `Locator` for each entry.
 
 mod entry;
 mod export;
@@ -34,7 +34,7 @@ use tollgate_runtime::{clock, threads};
 
 pub use self::entry::{Cipher, Direction, Extent, Header, split};
 pub use self::export::ContentExport;
-use self::log_file::{LogFile, Slot};
+use self::log_file::{Locator, LogFile};
 pub use self::queue::{Allowance, Share};
 use self::writer::Writer;
 use crate::clock::LogClock;
@@ -273,14 +273,14 @@ impl ContentStore {
     ) -> io::Result<Vec<u8>> {
         // Write the queue first, so that the newest entries are found.
         let _reported_by_the_writer = self.write(now_ms);
-        let hash = Slot::hash_of(request_id);
+        let hash = Locator::hash_of(request_id);
         let mut log_files = LogFile::list(&self.setup.directory);
         log_files.sort_by_cached_key(|(log_file, _)| std::cmp::Reverse(self.setup.retention_ms(log_file)));
 
         let mut first_policy = None;
         let mut found = Vec::new();
         for (log_file, _) in &log_files {
-            for slot in log_file.slots(0)?.filter(|slot| slot.hash == hash) {
+            for locator in log_file.locators(0)?.filter(|locator| locator.hash == hash) {
                 // The first file that has the request decides which ContentLog is read.
                 let policy = *first_policy.get_or_insert(&log_file.policy);
                 if found.len() == max_bytes || *policy != log_file.policy {
@@ -289,15 +289,16 @@ impl ContentStore {
 
                 // An entry that is erased or has expired counts as empty.
                 let file = log_file.open()?;
-                let is_readable = self.read_header(&file, slot)?.is_some_and(|header| {
+                let is_readable = self.read_header(&file, locator)?.is_some_and(|header| {
                     header.time_ms.saturating_add(self.setup.retention_ms(log_file)) > now_ms
                 });
-                let length = if is_readable { slot.length } else { 0 };
+                let length = if is_readable { locator.length } else { 0 };
 
                 // `offset` counts across all entries of the request, so skip the part of it that falls in this one.
                 let skipped = offset.min(length);
                 offset -= skipped;
-                let rest = Slot { offset: slot.offset + skipped as u64, length: length - skipped, ..slot };
+                let rest =
+                    Locator { offset: locator.offset + skipped as u64, length: length - skipped, ..locator };
                 found.extend(rest.read(&file, max_bytes - found.len())?);
             }
         }
@@ -305,8 +306,8 @@ impl ContentStore {
     }
 
     /// Returns `None` if the entry is damaged or erased.
-    fn read_header(&self, file: &File, slot: Slot) -> io::Result<Option<Header>> {
-        Ok(self.cipher().header(&slot.read(file, MAX_HEADER_BYTES)?))
+    fn read_header(&self, file: &File, locator: Locator) -> io::Result<Option<Header>> {
+        Ok(self.cipher().header(&locator.read(file, MAX_HEADER_BYTES)?))
     }
 
     /// Overwrites the entries of the person whom `names` identifies with zeros, and drops those in the queue. Returns
@@ -326,9 +327,9 @@ impl ContentStore {
 
         for (log_file, _) in LogFile::list(&self.setup.directory) {
             let Some(file) = disk::unless_deleted(log_file.open().map(Some))? else { continue };
-            for slot in log_file.slots(0)? {
-                if self.read_header(&file, slot)?.is_some_and(|header| is_named(&header)) {
-                    file.write_all_at(&vec![0; slot.length], slot.offset)?;
+            for locator in log_file.locators(0)? {
+                if self.read_header(&file, locator)?.is_some_and(|header| is_named(&header)) {
+                    file.write_all_at(&vec![0; locator.length], locator.offset)?;
                     count += 1;
                 }
             }

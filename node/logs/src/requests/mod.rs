@@ -7,7 +7,7 @@
 //! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
 //!
 //! The *open* file is the one that records are appended to. To *seal* it is to rewrite it sorted, compressed and
-//! indexed. A *row* is an encoded record.
+//! indexed.
 
 mod files;
 mod handover;

@@ -1,5 +1,5 @@
-//! A sealed file is a finished, compressed file of the request log. It has *rows* (encoded requests) sorted by time,
-//! and an index for each searchable column. From start to end, it has:
+//! A sealed file is a finished, compressed file of the request log. It has rows (encoded requests) sorted by time, and
+//! an index for each searchable column. From start to end, it has:
 //!
 //! ```text
 //! IDs        two hashes per row: of the gateway's and of the provider's request ID
@@ -90,7 +90,7 @@ struct Columns<'a> {
 
 /// An encoded row, and its position in the order of a file. Its other keys are read when they are needed, because they
 /// are larger than the row itself.
-struct Row<'a> {
+struct SealedRecord<'a> {
     time_ms: u64,
     request_id: &'a str,
     bytes: &'a [u8],
@@ -147,7 +147,7 @@ pub(super) fn write<'r>(
 ) -> io::Result<()> {
     let rows = rows.map(|bytes| {
         let Keys { time_ms, request_id, .. } = Keys::read(bytes)?;
-        Ok(Row { time_ms, request_id, bytes })
+        Ok(SealedRecord { time_ms, request_id, bytes })
     });
     let mut rows = rows.collect::<io::Result<Vec<_>>>()?;
     rows.sort_by_key(|row| (row.time_ms, row.request_id));
@@ -165,7 +165,7 @@ pub(super) fn write<'r>(
     File::open(directory)?.sync_all()
 }
 
-fn encode_file(rows: &[Row<'_>]) -> io::Result<Vec<u8>> {
+fn encode_file(rows: &[SealedRecord<'_>]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut columns = Columns::default();
     for row in rows {

@@ -1,7 +1,7 @@
 //! Opens a connection: selects the transport and negotiates the protocol revision, independent of the client's.
 //!
-//! A *slot* is the pool's place for one connection. It keeps the clients' capabilities and resource subscriptions when
-//! that connection is replaced.
+//! A *pool entry* is the pool's place for one connection. It keeps the clients' capabilities and resource subscriptions
+//! when that connection is replaced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tollgate_api::mcp::Fields;
 use tollgate_crds::McpTransport;
 
 use super::operation::start_receiving;
-use super::pool::Slot;
+use super::pool::PoolEntry;
 use super::{
     Broker, Closed, Connection, Handshake, Transport, legacy_sse, process, streamable, subscriptions,
 };
@@ -21,35 +21,36 @@ use crate::transport::{Failure, SHORT_TIMEOUT, Target, within};
 /// The timeout for a process's first response. It is long because the first start may download a package.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// Opens the connection of a slot. If `negotiated` is set, it replaces the handshake with a Streamable HTTP server.
+/// Opens the connection of a pool entry. If `negotiated` is set, it replaces the handshake with a Streamable HTTP
+/// server.
 pub(super) async fn open(
     broker: &Broker,
-    slot: &Slot,
+    pool_entry: &PoolEntry,
     target: Target,
     negotiated: Option<BackendSession>,
 ) -> Result<Arc<Connection>, Failure> {
     let pool = &broker.state.pool;
     pool.reserve_connection()?;
     let create = |transport| {
-        let connection = Connection::new(broker, transport, target.clone(), slot.subscriptions.clone());
-        pool.add(&slot.key, &connection);
+        let connection = Connection::new(broker, transport, target.clone(), pool_entry.subscriptions.clone());
+        pool.add(&pool_entry.key, &connection);
         connection
     };
     let open_sse = || async {
         let (endpoint, events) = within(SHORT_TIMEOUT, legacy_sse::connect(broker, &target)).await?;
         let connection = create(Transport::Sse(endpoint));
         tokio::spawn(legacy_sse::receive(Arc::clone(&connection), events));
-        handshake(connection, slot, SHORT_TIMEOUT).await
+        handshake(connection, pool_entry, SHORT_TIMEOUT).await
     };
 
     let connection = match (target.transport, negotiated) {
         (McpTransport::Stdio, _) => {
             let installed = pool.programs.require(&target.server)?;
-            let permit = pool.reserve_process(&slot.key, &installed).await?;
+            let permit = pool.reserve_process(&pool_entry.key, &installed).await?;
             let (stdin, process) = process::spawn(&installed.program, permit)?;
             let connection = create(Transport::Stdio(stdin, installed));
             tokio::spawn(process.supervise(Arc::clone(&connection), Arc::clone(&pool.transports)));
-            handshake(connection, slot, START_TIMEOUT).await?
+            handshake(connection, pool_entry, START_TIMEOUT).await?
         }
         (McpTransport::Sse, _) => open_sse().await?,
         (McpTransport::Http, Some(session)) => {
@@ -59,7 +60,7 @@ pub(super) async fn open(
             connection
         }
         (McpTransport::Http, None) => {
-            let request = negotiate::initialize_request(&slot.key.capabilities);
+            let request = negotiate::initialize_request(&pool_entry.key.capabilities);
             match negotiate::initialize(broker.http(), &target, &request).await {
                 Ok(Negotiated { session, info }) => {
                     let handshake = Handshake { info, is_stateless: session.is_stateless() };
@@ -73,10 +74,10 @@ pub(super) async fn open(
         }
     };
 
-    // Renew the subscriptions of the slot's previous connection. A stateless server gets them with
+    // Renew the subscriptions of the pool entry's previous connection. A stateless server gets them with
     // `subscriptions/listen` instead.
     if !connection.is_stateless() {
-        subscriptions::subscribe(&connection, slot.subscriptions.uris()).await;
+        subscriptions::subscribe(&connection, pool_entry.subscriptions.uris()).await;
     }
     Ok(connection)
 }
@@ -104,12 +105,12 @@ async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Resul
 /// compatibility").
 async fn handshake(
     connection: Arc<Connection>,
-    slot: &Slot,
+    pool_entry: &PoolEntry,
     timeout: Duration,
 ) -> Result<Arc<Connection>, Failure> {
     let negotiate = async {
         let response =
-            connection.request(negotiate::initialize_request(&slot.key.capabilities), timeout).await?;
+            connection.request(negotiate::initialize_request(&pool_entry.key.capabilities), timeout).await?;
         if let Some(info) = response.result_fields() {
             within(SHORT_TIMEOUT, connection.write(&negotiate::initialized(), None)).await?;
             return Ok::<_, Failure>(Handshake { info, is_stateless: false });

@@ -170,7 +170,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
 
 /// Opens the connection, and sends the server's description of itself.
 async fn describe(broker: &Broker, spec: &Spec, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
-    let connection = broker.state.pool.slot(spec)?.connect(broker, spec).await?;
+    let connection = broker.state.pool.pool_entry(spec)?.connect(broker, spec).await?;
     let info = connection.negotiated.get().map(|handshake| handshake.info.clone()).unwrap_or_default();
     for event in [Event::Ready(broker.node_id()), Event::Info(info)] {
         let _client_may_be_gone = events.send(event).await;
@@ -180,9 +180,9 @@ async fn describe(broker: &Broker, spec: &Spec, events: &mpsc::Sender<Event>) ->
 
 /// Serves one request. The gateway answers pings and subscription changes itself if the server need not see them.
 async fn serve(broker: &Broker, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
-    let slot = broker.state.pool.slot(spec)?;
+    let pool_entry = broker.state.pool.pool_entry(spec)?;
     let connection = tokio::select! {
-        connection = slot.connect(broker, spec) => connection?,
+        connection = pool_entry.connect(broker, spec) => connection?,
         () = exchange.events.closed() => return Ok(()),
         () = exchange.cancelled.notified() => return Ok(()),
     };
@@ -242,7 +242,7 @@ fn apply_session_request(
 
 /// Passes a message to the principal's own session-based connection, if one is open.
 async fn notify(broker: &Broker, spec: &Spec, message: CheckedMessage) {
-    let connection = broker.state.pool.slot(spec).ok().and_then(|slot| slot.current());
+    let connection = broker.state.pool.pool_entry(spec).ok().and_then(|pool_entry| pool_entry.current());
     let Some(connection) =
         connection.filter(|connection| !connection.is_shared() && !connection.is_stateless())
     else {
@@ -263,14 +263,14 @@ async fn listen(
     filter: Option<Fields>,
     events: &mpsc::Sender<Event>,
 ) -> Result<(), Failure> {
-    let slot = broker.state.pool.slot(spec)?;
+    let pool_entry = broker.state.pool.pool_entry(spec)?;
     let client = Arc::new(spec.client.clone());
     let uris = filter
         .as_ref()
         .and_then(|filter| serde_json::from_str(filter.get("resourceSubscriptions")?.get()).ok());
     let uris: Vec<String> = uris.unwrap_or_default();
 
-    let mut connection = slot.connect(broker, spec).await?;
+    let mut connection = pool_entry.connect(broker, spec).await?;
     loop {
         let (id, mut inbox) = connection.mux.lock().add_listener(Arc::clone(&client), filter.clone());
         let listening = Listening { connection: Arc::clone(&connection), id, client: &client };
@@ -298,7 +298,7 @@ async fn listen(
         if let Closed::Failed(reason) = closed {
             return Err(Failure::Interrupted(reason));
         }
-        connection = slot.next_connection().await;
+        connection = pool_entry.next_connection().await;
     }
 }
 

@@ -3,8 +3,8 @@
 //! A connection leads to an MCP server, over HTTP or to a child process (*stdio*). It belongs to one *principal*, which
 //! is a client's identity at that server, unless the server is configured as shared.
 //!
-//! A request looks up the [`Slot`] for its [`Key`], and asks the slot for a connection. The slot opens one if it has
-//! none that is usable, and concurrent requests wait for the same attempt.
+//! A request looks up the [`PoolEntry`] for its [`Key`], and asks the pool entry for a connection. The pool entry opens
+//! one if it has none that is usable, and concurrent requests wait for the same attempt.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -33,8 +33,8 @@ pub(crate) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All connections that the gateway owns on this node.
 pub struct Pool {
-    slots: Mutex<HashMap<Key, Arc<Slot>>>,
-    /// All open connections, including those that their slot has already replaced.
+    entries: Mutex<HashMap<Key, Arc<PoolEntry>>>,
+    /// All open connections, including those that their pool entry has already replaced.
     connections: Mutex<Vec<(Key, Weak<Connection>)>>,
     /// The configured stdio servers.
     pub(super) programs: Programs,
@@ -58,14 +58,15 @@ pub(super) struct Key {
     version: Option<String>,
 }
 
-/// Holds the current connection for one key. The slot and its subscriptions remain when the connection is replaced.
-pub(super) struct Slot {
+/// Holds the current connection for one key. The pool entry and its subscriptions remain when the connection is
+/// replaced.
+pub(super) struct PoolEntry {
     pub(super) key: Key,
     phase: watch::Sender<Phase>,
     pub(super) subscriptions: Subscriptions,
 }
 
-/// The state of a slot's connection.
+/// The state of a pool entry's connection.
 #[derive(Clone)]
 enum Phase {
     /// No connection has been attempted yet.
@@ -76,11 +77,11 @@ enum Phase {
     Failed(Failure),
 }
 
-/// What a request that needs a slot's connection must do.
+/// What a request that needs a pool entry's connection must do.
 enum Step {
     /// Use the current connection.
     Use(Arc<Connection>),
-    /// Open a connection, which may be the slot's first.
+    /// Open a connection, which may be the pool entry's first.
     Open { is_first: bool },
     /// Wait, because another request is opening a connection.
     Wait,
@@ -89,7 +90,7 @@ enum Step {
 impl Pool {
     pub(crate) fn new(files: Vec<PathBuf>) -> Self {
         Self {
-            slots: Mutex::default(),
+            entries: Mutex::default(),
             connections: Mutex::default(),
             programs: Programs::new(files),
             transports: Arc::default(),
@@ -97,8 +98,8 @@ impl Pool {
         }
     }
 
-    /// Finds or creates the slot for a client's connection.
-    pub(super) fn slot(&self, spec: &Spec) -> Result<Arc<Slot>, Failure> {
+    /// Finds or creates the pool entry for a client's connection.
+    pub(super) fn pool_entry(&self, spec: &Spec) -> Result<Arc<PoolEntry>, Failure> {
         let mut key = Key {
             server: spec.target.key.clone(),
             principal: spec.client.principal.clone(),
@@ -114,13 +115,13 @@ impl Pool {
             key.capabilities = String::new();
         }
 
-        let mut slots = self.slots.lock();
-        let slot = slots.entry(key).or_insert_with_key(|key| {
+        let mut entries = self.entries.lock();
+        let pool_entry = entries.entry(key).or_insert_with_key(|key| {
             let phase = watch::Sender::new(Phase::New);
             let subscriptions = Subscriptions::default();
-            Arc::new(Slot { key: key.clone(), phase, subscriptions })
+            Arc::new(PoolEntry { key: key.clone(), phase, subscriptions })
         });
-        Ok(Arc::clone(slot))
+        Ok(Arc::clone(pool_entry))
     }
 
     pub(super) fn add(&self, key: &Key, connection: &Arc<Connection>) {
@@ -175,9 +176,9 @@ impl Pool {
         for connection in self.find(|key| key.session.as_deref() == Some(session)) {
             connection.close(Closed::Unused);
         }
-        for slot in self.slots.lock().values() {
+        for pool_entry in self.entries.lock().values() {
             // A client with a session uses the session's ID as its own.
-            slot.subscriptions.remove_client(session);
+            pool_entry.subscriptions.remove_client(session);
         }
     }
 
@@ -203,7 +204,7 @@ impl Pool {
         self.close_unneeded();
     }
 
-    /// Closes the outdated, unresponsive and idle connections, and forgets closed connections and unused slots.
+    /// Closes the outdated, unresponsive and idle connections, and forgets closed connections and unused pool entries.
     fn close_unneeded(&self) {
         for connection in self.find(|_| true) {
             // The stdio server's configuration, or `None` for an HTTP connection.
@@ -223,8 +224,10 @@ impl Pool {
         let is_open =
             |weak: &Weak<Connection>| weak.upgrade().is_some_and(|open| open.closed.borrow().is_none());
         self.connections.lock().retain(|(_, weak)| is_open(weak));
-        // Keep a slot while a request holds it or its connection is usable.
-        self.slots.lock().retain(|_, slot| Arc::strong_count(slot) > 1 || slot.current().is_some());
+        // Keep a pool entry while a request holds it or its connection is usable.
+        self.entries
+            .lock()
+            .retain(|_, pool_entry| Arc::strong_count(pool_entry) > 1 || pool_entry.current().is_some());
     }
 }
 
@@ -242,7 +245,7 @@ fn is_past_handshake(connection: &Connection) -> bool {
     connection.negotiated.get().is_some()
 }
 
-impl Slot {
+impl PoolEntry {
     /// The connection, if it is usable.
     pub(super) fn current(&self) -> Option<Arc<Connection>> {
         self.phase.borrow().usable()
@@ -261,8 +264,8 @@ impl Slot {
                 return Ok(connection);
             }
             Step::Open { is_first } => {
-                // Only the slot's first connection reuses the client's handshake. A later one negotiates again, because
-                // the server may have restarted with another protocol.
+                // Only the pool entry's first connection reuses the client's handshake. A later one negotiates again,
+                // because the server may have restarted with another protocol.
                 let negotiated = if is_first { spec.negotiated.clone() } else { None };
                 self.open_in_background(broker, spec.target.clone(), negotiated);
             }
@@ -307,15 +310,15 @@ impl Slot {
         target: Target,
         negotiated: Option<BackendSession>,
     ) {
-        let slot = Arc::clone(self);
+        let pool_entry = Arc::clone(self);
         let broker = broker.clone();
         tokio::spawn(async move {
             let server = target.server.clone();
-            let opened = open::open(&broker, &slot, target, negotiated).await;
+            let opened = open::open(&broker, &pool_entry, target, negotiated).await;
             let opened = opened.inspect_err(|failure| {
                 tracing::warn!(server, ?failure, "cannot connect to an MCP server");
             });
-            slot.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
+            pool_entry.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
         });
     }
 

@@ -74,11 +74,11 @@ impl ActiveReservation {
     /// until its end, such a limit would act as a concurrency limit. `prepaid` has the buckets that earlier attempts
     /// have already charged.
     pub(crate) fn count_request_early(&mut self, prepaid: &mut Vec<BucketName>) {
-        for (part, RequestBucket { budget, local_bucket, .. }) in self.account.buckets.iter().enumerate() {
+        for (portion, RequestBucket { budget, local_bucket, .. }) in self.account.buckets.iter().enumerate() {
             if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
                 let is_new = !prepaid.contains(local_bucket.name());
                 // The request costs 1 in a new bucket, and 0 in a bucket that an earlier attempt has charged.
-                self.reservation.prepay(part, u64::from(is_new));
+                self.reservation.prepay(portion, u64::from(is_new));
                 if is_new {
                     prepaid.push(local_bucket.name().clone());
                 }

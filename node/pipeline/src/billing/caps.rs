@@ -68,9 +68,9 @@ impl Admission {
         self.max_cap = self.max_cap.min(fitting_cap);
         let Some(cap) = self.active.as_mut().and_then(|active| active.cap.as_mut()) else { return };
         *cap = self.max_cap.min(*cap);
-        // A turn is the request's place within the provider's rate limit, so it must know the new cap too.
-        for turn in &mut self.turns {
-            turn.set_max_output(*cap);
+        // A clearance is the request's place within the provider's rate limit, so it must know the new cap too.
+        for clearance in &mut self.clearances {
+            clearance.set_max_output(*cap);
         }
     }
 

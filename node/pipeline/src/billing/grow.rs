@@ -177,8 +177,8 @@ impl ReservationGrowth {
                 } else {
                     self.growth.refused(now);
                 }
-                // The reservation has one part for each budget.
-                self.exhausted_budget = Some(refused.part);
+                // The reservation has one portion for each budget.
+                self.exhausted_budget = Some(refused.portion);
             }
         }
     }
@@ -203,9 +203,9 @@ impl ReservationGrowth {
         if self.exhausted_budget.is_none()
             && let Some(pending) = &self.pending
         {
-            let mut parts = account.buckets.iter().zip(&pending.amounts);
+            let mut portions = account.buckets.iter().zip(&pending.amounts);
             self.exhausted_budget =
-                parts.position(|(bucket, amount)| bucket.local_bucket.avail(now) < *amount);
+                portions.position(|(bucket, amount)| bucket.local_bucket.avail(now) < *amount);
         }
         self.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
     }

@@ -5,7 +5,6 @@
 //! `JobCharges` is stored with the reservation while the provider works. When the job has ended, `JobMeter` prices its
 //! responses and adds them up in a `JobUsage`, which settles the reservation.
 //!
-//! A *part* of the reservation is the amount that it holds in one budget's bucket. Parts are identified by their index.
 //! A `Row` has the requests, tokens and cost of one ledger entry, and its `RowKey` says whom they are attributed to.
 
 use std::sync::Arc;
@@ -42,15 +41,16 @@ const MAX_ROWS: usize = 64;
 #[derive(Clone, Default)]
 pub(crate) struct JobCost {
     /// Each budget's bucket, and the amount to reserve from it.
-    parts: Vec<(RequestBucket, Amount)>,
+    portions: Vec<(RequestBucket, Amount)>,
     models: Vec<ModelCharge>,
 }
 
 /// What is needed to charge a job. It is stored in the replicated state.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct JobCharges {
-    /// The budget's name and the reserved amount, for each part of the reservation.
-    parts: Vec<(String, Amount)>,
+    /// The budget's name and the reserved amount, for each portion of the reservation.
+    #[serde(rename = "parts")]
+    portions: Vec<(String, Amount)>,
     pub(crate) models: Vec<ModelCharge>,
 }
 
@@ -62,8 +62,9 @@ pub(crate) struct ModelCharge {
     /// The model name that is sent to the backend.
     upstream: String,
     key: RowKey,
-    /// The indexes of the parts that cover the model.
-    parts: Vec<usize>,
+    /// The indexes of the portions that cover the model.
+    #[serde(rename = "parts")]
+    portions: Vec<usize>,
     /// The most that the job's requests to this model can use. It is charged if the actual usage stays unknown.
     max: Row,
     /// The max output tokens of a background response, if its model may reason without showing it.
@@ -88,7 +89,7 @@ impl ModelCharge {
 
 /// What a job has cost.
 pub(crate) struct JobUsage {
-    /// The amount to charge for each part.
+    /// The amount to charge for each portion.
     pub(crate) actual: Vec<Amount>,
     /// The total of each model, in the order of `JobCharges::models`.
     pub(crate) totals: Vec<Row>,
@@ -110,12 +111,12 @@ impl JobUsage {
 
 impl JobCost {
     /// Adds one request of the job. `requested` and `upstream` are its model's names at the client and at the backend.
-    /// `parts` has the most that it can cost each budget, and the `Intent` has its max usage for the ledger.
+    /// `portions` has the most that it can cost each budget, and the `Intent` has its max usage for the ledger.
     pub(crate) fn add_request<'a>(
         &mut self,
         requested: &str,
         upstream: &str,
-        parts: impl Iterator<Item = (&'a RequestBucket, Amount)>,
+        portions: impl Iterator<Item = (&'a RequestBucket, Amount)>,
         Intent { key, usage, cost_nano_usd, prices }: &Intent,
     ) {
         let model = self.find_or_add_model(requested, upstream, key);
@@ -131,17 +132,17 @@ impl JobCost {
             ..Row::default()
         });
 
-        for (bucket, amount) in parts {
+        for (bucket, amount) in portions {
             if limits_rate(&bucket.budget) {
                 continue;
             }
-            let part = self.find_or_add_part(bucket);
-            let (_, total) = &mut self.parts[part];
+            let portion = self.find_or_add_portion(bucket);
+            let (_, total) = &mut self.portions[portion];
             *total = total.saturating_add(amount).min(MAX_AMOUNT);
 
-            let model_parts = &mut self.models[model].parts;
-            if !model_parts.contains(&part) {
-                model_parts.push(part);
+            let model_portions = &mut self.models[model].portions;
+            if !model_portions.contains(&portion) {
+                model_portions.push(portion);
             }
         }
     }
@@ -155,7 +156,7 @@ impl JobCost {
             requested: requested.to_owned(),
             upstream: upstream.to_owned(),
             key: key.clone(),
-            parts: Vec::new(),
+            portions: Vec::new(),
             max: Row::default(),
             max_hidden_output: None,
             window: None,
@@ -163,20 +164,20 @@ impl JobCost {
         self.models.len() - 1
     }
 
-    /// Returns the index of the bucket's part. A new part starts with an amount of 0.
-    fn find_or_add_part(&mut self, bucket: &RequestBucket) -> usize {
+    /// Returns the index of the bucket's portion. A new portion starts with an amount of 0.
+    fn find_or_add_portion(&mut self, bucket: &RequestBucket) -> usize {
         let name = bucket.local_bucket.name();
-        if let Some(index) = self.parts.iter().position(|(known, _)| known.local_bucket.name() == name) {
+        if let Some(index) = self.portions.iter().position(|(known, _)| known.local_bucket.name() == name) {
             return index;
         }
-        self.parts.push((bucket.clone(), 0));
-        self.parts.len() - 1
+        self.portions.push((bucket.clone(), 0));
+        self.portions.len() - 1
     }
 
     /// Sets all amounts to 0, and keeps the budgets and the ledger keys. `jobs::unreserved` uses such a job, which
     /// reserves nothing, to charge usage that has already happened.
     pub(crate) fn emptied(mut self) -> Self {
-        for (_, amount) in &mut self.parts {
+        for (_, amount) in &mut self.portions {
             *amount = 0;
         }
         for model in &mut self.models {
@@ -188,57 +189,59 @@ impl JobCost {
     /// Gives an [emptied](Self::emptied) cost the budgets and the ledger key of `account`.
     pub(crate) fn move_to(&mut self, account: &Account) {
         let buckets = account.buckets.iter().filter(|bucket| !limits_rate(&bucket.budget));
-        self.parts = buckets.map(|bucket| (bucket.clone(), 0)).collect();
+        self.portions = buckets.map(|bucket| (bucket.clone(), 0)).collect();
         for model in &mut self.models {
             model.key = RowKey::clone(&account.key);
-            model.parts = (0..self.parts.len()).collect();
+            model.portions = (0..self.portions.len()).collect();
         }
     }
 
     /// The buckets, and the amount to reserve from each.
-    pub(crate) fn parts(&self) -> Vec<(BucketName, Amount)> {
-        self.parts.iter().map(|(bucket, amount)| (bucket.local_bucket.name().clone(), *amount)).collect()
+    pub(crate) fn portions(&self) -> Vec<(BucketName, Amount)> {
+        self.portions.iter().map(|(bucket, amount)| (bucket.local_bucket.name().clone(), *amount)).collect()
     }
 
     /// What to store with the reservation, so that any node can settle the job.
     pub(crate) fn charges(&self) -> JobCharges {
-        let parts = self.parts.iter().map(|(bucket, amount)| (bucket.budget.budget.name.clone(), *amount));
-        JobCharges { parts: parts.collect(), models: self.models.clone() }
+        let portions =
+            self.portions.iter().map(|(bucket, amount)| (bucket.budget.budget.name.clone(), *amount));
+        JobCharges { portions: portions.collect(), models: self.models.clone() }
     }
 
-    /// Tries to do without the part at index `refused`, whose budget cannot pay. Returns whether it was removed.
+    /// Tries to do without the portion at index `refused`, whose budget cannot pay. Returns whether it was removed.
     ///
-    /// Budgets can form a group of alternatives, of which only one has to pay. The part is removed if every model that
-    /// it covers is also covered by another budget of its group.
+    /// Budgets can form a group of alternatives, of which only one has to pay. The portion is removed if every model
+    /// that it covers is also covered by another budget of its group.
     pub(crate) fn use_alternative(&mut self, refused: usize) -> bool {
-        let group_of =
-            |part: usize| self.parts.get(part).and_then(|(bucket, _)| bucket.budget.alternative_group);
+        let group_of = |portion: usize| {
+            self.portions.get(portion).and_then(|(bucket, _)| bucket.budget.alternative_group)
+        };
         let Some(group) = group_of(refused) else { return false };
-        for model in self.models.iter().filter(|model| model.parts.contains(&refused)) {
+        for model in self.models.iter().filter(|model| model.portions.contains(&refused)) {
             let has_alternative =
-                model.parts.iter().any(|part| *part != refused && group_of(*part) == Some(group));
+                model.portions.iter().any(|portion| *portion != refused && group_of(*portion) == Some(group));
             if !has_alternative {
                 return false;
             }
         }
 
-        // Removing the part lowers the indexes of the later parts by one.
-        self.parts.remove(refused);
-        for ModelCharge { parts, .. } in &mut self.models {
-            parts.retain(|part| *part != refused);
-            for part in parts {
-                if *part > refused {
-                    *part -= 1;
+        // Removing the portion lowers the indexes of the later portions by one.
+        self.portions.remove(refused);
+        for ModelCharge { portions, .. } in &mut self.models {
+            portions.retain(|portion| *portion != refused);
+            for portion in portions {
+                if *portion > refused {
+                    *portion -= 1;
                 }
             }
         }
         true
     }
 
-    /// The refusal for the client when the budget of `part` cannot pay. `wait` is set if the missing quota is only
+    /// The refusal for the client when the budget of `portion` cannot pay. `wait` is set if the missing quota is only
     /// leased to nodes or regions, so that a retry after that time may succeed.
-    pub(crate) fn refusal(&self, member: &Member, part: usize, wait: Option<Duration>) -> BudgetRefusal {
-        let Some((bucket, amount)) = self.parts.get(part) else {
+    pub(crate) fn refusal(&self, member: &Member, portion: usize, wait: Option<Duration>) -> BudgetRefusal {
+        let Some((bucket, amount)) = self.portions.get(portion) else {
             return BudgetRefusal::Unavailable { budget: None, cause: Unavailable::Rejected };
         };
         let budget_status =
@@ -296,9 +299,9 @@ impl Admission {
             prices: bill.price_version_hash(),
         };
         let buckets = active.account.buckets.iter().enumerate();
-        let parts = buckets.map(|(part, bucket)| (bucket, active.reservation.amount(part)));
+        let portions = buckets.map(|(portion, bucket)| (bucket, active.reservation.amount(portion)));
         let mut cost = JobCost::default();
-        cost.add_request(requested, &bill.candidate.model(requested), parts, &intent);
+        cost.add_request(requested, &bill.candidate.model(requested), portions, &intent);
 
         // `add_request` has added the job's only model.
         let model = &mut cost.models[0];
@@ -338,7 +341,7 @@ impl JobCharges {
     /// Zero usage. It is the usage of a job that the provider never ran, and the start value for adding up responses.
     pub(crate) fn nothing(&self) -> JobUsage {
         JobUsage {
-            actual: vec![0; self.parts.len()],
+            actual: vec![0; self.portions.len()],
             totals: vec![Row::default(); self.models.len()],
             rows: Vec::new(),
         }
@@ -348,7 +351,7 @@ impl JobCharges {
     pub(crate) fn everything(&self) -> JobUsage {
         let rows = self.models.iter().map(|model| (model.key.clone(), model.max)).collect();
         let totals = self.models.iter().map(|model| model.max).collect();
-        JobUsage { actual: self.parts.iter().map(|(_, amount)| *amount).collect(), totals, rows }
+        JobUsage { actual: self.portions.iter().map(|(_, amount)| *amount).collect(), totals, rows }
     }
 
     /// The index of the model that a response names. The names need not be equal: a request for `gpt-4o` may be
@@ -371,7 +374,7 @@ impl JobMeter<'_> {
     /// charged the whole reservation instead.
     pub(crate) fn background_usage(&self, stats: &ResponseStats, time: Duration) -> JobUsage {
         let budgets = &self.config.snapshot.quota.budgets;
-        let mut job_budgets = self.charges.parts.iter().filter_map(|(name, _)| budgets.get(name));
+        let mut job_budgets = self.charges.portions.iter().filter_map(|(name, _)| budgets.get(name));
         // A `free` response only counts tokens, and has no usage to report.
         let is_unreported = stats.usage.is_none() && !stats.free;
         if is_unreported && job_budgets.any(|budget| bill::reserves_in_full(budget)) {
@@ -429,13 +432,13 @@ impl JobMeter<'_> {
             total.add_row(key, row, model);
         }
 
-        for &part in &model.parts {
-            let (name, reserved) = &self.charges.parts[part];
+        for &portion in &model.portions {
+            let (name, reserved) = &self.charges.portions[portion];
             let amount = quota.budgets.get(name).and_then(|budget| bill.actual_charge(budget, &row));
-            total.actual[part] = match amount {
-                Some(amount) => total.actual[part].saturating_add(amount),
+            total.actual[portion] = match amount {
+                Some(amount) => total.actual[portion].saturating_add(amount),
                 // The amount is unknown, for example because the budget was deleted or its cost expression failed. The
-                // part's reservation is charged instead. It covers the whole job, so it replaces the sum so far.
+                // portion's reservation is charged instead. It covers the whole job, so it replaces the sum so far.
                 None => *reserved,
             };
         }

@@ -4,8 +4,8 @@
 //! ledger row of a call at one candidate. Each of its `buckets` is one budget with this node's local bucket.
 //!
 //! A call makes one or more *attempts*, each at one candidate. A backend's *Capacity* is a queue that keeps requests
-//! within the provider's limits, and a `Turn` is a request's permission to leave that queue. A *cap* is a max output
-//! length that the gateway sends upstream.
+//! within the provider's limits, and a `Clearance` is a request's permission to leave that queue. A *cap* is a max
+//! output length that the gateway sends upstream.
 
 pub(crate) mod account;
 pub(crate) mod active;
@@ -48,7 +48,7 @@ use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::pools::Permit;
 use crate::quota::{self, Delivery};
-use crate::state::capacity::Turn;
+use crate::state::capacity::Clearance;
 use crate::state::drain::Waiter;
 use active::ActiveReservation;
 use bill::{Bill, Outcome};
@@ -64,8 +64,8 @@ pub(crate) struct Admission {
     pub(crate) slot: Option<Permit>,
     /// Boxed, because it is large and moves through every step.
     pub(crate) active: Option<Box<ActiveReservation>>,
-    /// The current attempt's turns, one for each Capacity of the backend.
-    pub(crate) turns: Vec<Turn>,
+    /// The current attempt's clearances, one for each Capacity of the backend.
+    pub(crate) clearances: Vec<Clearance>,
     /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
     /// Candidates to skip: those that a budget refused, and those that are kept for prompts that exceed a context
@@ -118,7 +118,7 @@ impl Admission {
         Self {
             slot,
             active: None,
-            turns: Vec::new(),
+            clearances: Vec::new(),
             candidate: plan.pinned.unwrap_or(0),
             skipped: Tried::new(),
             attempt: AttemptState::NotStarted,
@@ -164,9 +164,9 @@ impl Admission {
         if let Some(active) = &mut self.active {
             active.count_request_early(&mut self.prepaid);
         }
-        for turn in &mut self.turns {
-            // If the turn is dropped before the attempt reports a result, its usage is unknown.
-            turn.ending = Ending::Unknown;
+        for clearance in &mut self.clearances {
+            // If the clearance is dropped before the attempt reports a result, its usage is unknown.
+            clearance.ending = Ending::Unknown;
         }
         // The reservation may have been renewed since the cap was last limited.
         self.limit_cap(self.max_cap);
@@ -211,25 +211,25 @@ impl Admission {
             }
             (state, _) => state,
         };
-        self.end_turns(match state {
+        self.end_clearances(match state {
             AttemptState::NotStarted => Ending::NotSent,
             AttemptState::Rejected => Ending::Rejected,
             AttemptState::Started { .. } => Ending::Unknown,
         });
     }
 
-    fn end_turns(&mut self, ending: Ending) {
-        for turn in &mut self.turns {
-            turn.ending = ending;
+    fn end_clearances(&mut self, ending: Ending) {
+        for clearance in &mut self.clearances {
+            clearance.ending = ending;
         }
-        // Each turn reports its ending to its queue when it is dropped.
-        self.turns.clear();
+        // Each clearance reports its ending to its queue when it is dropped.
+        self.clearances.clear();
     }
 
     /// Whether the reservation counts toward a concurrency limit, and so must last until the response ends.
     pub(crate) fn limits_concurrency(&self) -> bool {
         let mut buckets = self.active.iter().flat_map(|active| active.account.buckets.iter());
-        !self.turns.is_empty()
+        !self.clearances.is_empty()
             || buckets.any(|bucket| bucket.budget.reservation_mode == ReservationMode::Concurrency)
     }
 
@@ -355,7 +355,7 @@ impl Admission {
     ) -> Option<(Row, Option<PendingWrite>)> {
         // Only a model call has token usage to report to the Capacity queues.
         let is_known = self.kind.endpoint().is_some() && counted.certainty != Certainty::Unknown;
-        self.end_turns(if is_known { Ending::Used(counted.usage) } else { Ending::Unknown });
+        self.end_clearances(if is_known { Ending::Used(counted.usage) } else { Ending::Unknown });
         let ActiveReservation { reservation, account, features, bound, typical_audio_ms, .. } =
             *self.active.take()?;
         let bill = Bill::new(

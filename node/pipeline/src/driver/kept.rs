@@ -1,7 +1,7 @@
 //! Stores and deletes a caller's Responses API conversations, for backends that do not store responses themselves.
 //!
-//! A *turn* is one request with its response. The gateway keeps it in memory (`tollgate_history::kept`), so that the client can
-//! continue the conversation with `previous_response_id`.
+//! The gateway keeps it in memory (`tollgate_history::kept`), so that the client can continue the conversation with
+//! `previous_response_id`.
 
 use tollgate_api::objects::turns;
 use tollgate_history::kept::recorder::{NewTurn, Recorder};

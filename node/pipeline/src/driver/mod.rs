@@ -28,11 +28,11 @@ mod kept;
 mod model_call;
 mod model_request;
 mod named;
-mod parts;
 mod proxy;
 mod realtime;
 mod sample;
 mod session_guard;
+mod subrequests;
 mod token_count;
 mod tools;
 mod upload;
@@ -53,7 +53,7 @@ use crate::call::kind::Kind;
 use crate::call::plan::{Matched, Plan, Routed};
 use crate::call::{Call, CallContent, Ingress, choice};
 use crate::refusal::Refusal;
-use crate::state::capacity::{PickerHeaders, Turn};
+use crate::state::capacity::{Clearance, PickerHeaders};
 use crate::state::gateway::Gateway;
 use crate::steps::content::Recorder;
 use crate::steps::relay::unmetered::Unmetered;
@@ -270,9 +270,9 @@ impl Admitted {
 
 /// Waits in the queue of the reserved candidate until the provider has capacity. Returns the headers for the backend's
 /// endpoint picker, if it needs any. See [`queue::enter`] for `returning`.
-async fn take_turn(
+async fn take_clearance(
     entry: queue::Entry<'_>,
-    returning: &mut Option<Box<Turn>>,
+    returning: &mut Option<Box<Clearance>>,
     admission: &mut Admission,
     context: &mut RequestContext,
 ) -> Result<Option<PickerHeaders>, Refusal> {

@@ -4,8 +4,7 @@
 //! Some OpenAI-compatible servers have only Chat Completions. If the path of the requested API is unknown to a server,
 //! the request is translated to Chat Completions and sent again.
 //!
-//! A *hint* is an optional field that is left out if the server rejects it. A *part* is one of the requests into which
-//! a request with too many inputs is split (see `parts`).
+//! A *hint* is an optional field that is left out if the server rejects it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,7 +42,7 @@ pub(super) struct ModelRequest<'a> {
 }
 
 /// One of several requests within an attempt.
-struct Part<'a> {
+struct Subrequest<'a> {
     attempt: &'a Attempt<'a>,
     request: ModelRequest<'a>,
 }
@@ -193,14 +192,16 @@ impl Attempt<'_> {
     }
 
     /// Sends `body` to this attempt's backend, with its other keys and addresses if needed.
-    pub(super) async fn send_part(&self, body: &Bytes) -> Result<ModelResponse, AttemptError> {
+    pub(super) async fn send_subrequest(&self, body: &Bytes) -> Result<ModelResponse, AttemptError> {
         let Failover { routed, index, .. } = *self.failover;
-        let mut part = Part { attempt: self, request: ModelRequest::new(routed, index, body) };
-        attempts::run(&mut part, self.failover.for_part()).await.map_err(AttemptError::of_part)
+        let mut subrequest = Subrequest { attempt: self, request: ModelRequest::new(routed, index, body) };
+        attempts::run(&mut subrequest, self.failover.for_subrequest())
+            .await
+            .map_err(AttemptError::of_subrequest)
     }
 }
 
-impl Exchange for Part<'_> {
+impl Exchange for Subrequest<'_> {
     type Output = ModelResponse;
 
     async fn send(&mut self, _: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
@@ -211,9 +212,9 @@ impl Exchange for Part<'_> {
         self.request.amend(next, error, self.attempt.tracking);
     }
 
-    /// The attempt that the part belongs to is charged as a whole.
+    /// The attempt that the subrequest belongs to is charged as a whole.
     fn end_attempt(&mut self, _: usize, _: &AttemptError) {}
 
-    /// A part has only one candidate.
+    /// A subrequest has only one candidate.
     fn report_earlier(&mut self, _: usize, _: &AttemptError) {}
 }

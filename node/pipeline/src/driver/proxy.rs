@@ -17,7 +17,7 @@ use tollgate_upstream::body::{Stream, UpstreamBody};
 use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionError, UpstreamRequest};
 
 use super::watch::{Watch, Watched};
-use super::{Admitted, Authorized, State, take_turn};
+use super::{Admitted, Authorized, State, take_clearance};
 use crate::call::checked::Checked;
 use crate::call::headers::hop;
 use crate::call::preference;
@@ -61,7 +61,8 @@ impl Admitted {
                 delay: Duration::ZERO,
                 origin: None,
             };
-            let picker_headers = Box::pin(take_turn(entry, &mut None, &mut self.admission, context)).await?;
+            let picker_headers =
+                Box::pin(take_clearance(entry, &mut None, &mut self.admission, context)).await?;
             // These tell the pool's endpoint picker the request's priority and owner.
             if let Some(picker_headers) = picker_headers {
                 picker_headers.write(&mut headers);

@@ -1,5 +1,5 @@
 //! The provider's side of a session of OpenAI's Realtime API, in which client and model exchange JSON *events* over a
-//! WebSocket. A session outlasts a request, so it is authorized per event and billed per *turn* (one model response).
+//! WebSocket. A session outlasts a request, so it is authorized per event and billed per turn.
 //!
 //! The WebSocket handler in the protocols crate reads the client's events, and calls this module in this order:
 //!

@@ -52,7 +52,8 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
         let tracking = Tracking::default();
         // The request ID is empty, because no client sees this response or its error.
         let attempt = Attempt::new(&failover, counting_endpoint, "", &tracking);
-        let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_part(&call.body)).await.ok()?.ok()?;
+        let response =
+            tokio::time::timeout(COUNT_TIMEOUT, attempt.send_subrequest(&call.body)).await.ok()?.ok()?;
 
         let Content::Complete(body) = response.content else { return None };
         let count: serde_json::Value = serde_json::from_slice(&body.concat()).ok()?;
@@ -63,7 +64,7 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
 impl Attempt<'_> {
     /// Serves a client's counting request with the backend's count, or with a local estimate if it cannot count.
     pub(crate) async fn count_tokens(&self) -> Result<ModelResponse, AttemptError> {
-        match self.send_part(&self.call.body).await {
+        match self.send_subrequest(&self.call.body).await {
             Err(failure) if self.cannot_count(&failure.refusal) => self.estimate_tokens().await,
             result => result,
         }

@@ -144,21 +144,22 @@ impl Job {
         loop {
             // `use_alternative` below changes `cost`, so the charges are derived again in each round.
             self.task.charges = cost.charges();
-            let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
+            let command =
+                JobCommand::Reserve { id: self.id, portions: cost.portions(), task: encode(&self.task) };
             let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
                 Ok(()) => return Ok(()),
-                // `part` is the index of the budget that cannot pay.
-                Err(Rejected::Unfunded { part, is_leased }) => {
+                // `portion` is the index of the budget that cannot pay.
+                Err(Rejected::Unfunded { portion, is_leased }) => {
                     // Quota that is leased to nodes or regions may come back. `pause` sleeps before the next try, and
                     // returns `false` once `max_wait` has passed.
                     if is_leased && wait.pause(max_wait).await {
                         continue;
                     }
                     // Another budget may be allowed to pay in its place.
-                    if cost.use_alternative(part as usize) {
+                    if cost.use_alternative(portion as usize) {
                         continue;
                     }
-                    cost.refusal(&self.gateway.member, part as usize, is_leased.then_some(max_wait))
+                    cost.refusal(&self.gateway.member, portion as usize, is_leased.then_some(max_wait))
                 }
                 Err(Rejected::Full { .. }) => Unavailable::JobLimit.into(),
                 Err(rejected) => {

@@ -13,13 +13,13 @@ use crate::billing::job::JobCharges;
 
 /// The command that charges the job's whole reservation.
 pub(super) fn settlement(quota: &QuotaState, id: JobId, job: &jobs::Job) -> JobCommand {
-    let is_cost = |part: &&jobs::JobPart| {
-        quota.budget_by_id(part.bucket.budget).is_some_and(|budget| budget.unit == Unit::Cost)
+    let is_cost = |portion: &&jobs::JobPortion| {
+        quota.budget_by_id(portion.bucket.budget).is_some_and(|budget| budget.unit == Unit::Cost)
     };
-    let reserved_cost = job.parts.iter().filter(is_cost).map(|part| part.amount).max().unwrap_or(0);
+    let reserved_cost = job.portions.iter().filter(is_cost).map(|portion| portion.amount).max().unwrap_or(0);
     JobCommand::Settle {
         id,
-        actual: job.parts.iter().map(|part| part.amount).collect(),
+        actual: job.portions.iter().map(|portion| portion.amount).collect(),
         rows: rows(&job.task, reserved_cost, unix_hour(job.at.0)),
         receipt: (String::new(), RECEIPT_MS),
     }

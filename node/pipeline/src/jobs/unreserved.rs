@@ -91,9 +91,9 @@ impl Payer {
         // Holding a request slot makes a drain wait for this task.
         let slot = job.gateway.slots.take(None);
         detach(async move {
-            let parts = cost.parts();
-            if job.charge(parts.clone(), &usage).await.is_err() {
-                job.charge_separately(parts, usage).await;
+            let portions = cost.portions();
+            if job.charge(portions.clone(), &usage).await.is_err() {
+                job.charge_separately(portions, usage).await;
             }
             drop((context, slot));
         });
@@ -101,30 +101,30 @@ impl Payer {
 }
 
 impl Job {
-    /// Records the rows, and then charges each of `parts` that the quota state still accepts.
-    async fn charge_separately(&self, parts: Vec<(BucketName, Amount)>, mut usage: JobUsage) {
+    /// Records the rows, and then charges each of `portions` that the quota state still accepts.
+    async fn charge_separately(&self, portions: Vec<(BucketName, Amount)>, mut usage: JobUsage) {
         let amounts = std::mem::take(&mut usage.actual);
         if let Err(rejected) = self.charge(Vec::new(), &usage).await {
             tracing::error!(consumer = %self.task.consumer, "cannot record unreserved usage: {rejected}");
         }
-        for (part, amount) in parts.into_iter().zip(amounts) {
+        for (portion, amount) in portions.into_iter().zip(amounts) {
             let usage = JobUsage { actual: vec![amount], totals: Vec::new(), rows: Vec::new() };
-            if let Err(rejected) = self.charge(vec![part], &usage).await {
+            if let Err(rejected) = self.charge(vec![portion], &usage).await {
                 tracing::warn!(consumer = %self.task.consumer, "cannot charge unreserved usage to a budget: {rejected}");
             }
         }
     }
 
-    /// Opens a copy of this job with `parts`, which reserve nothing, and settles it with `usage`.
-    async fn charge(&self, parts: Vec<(BucketName, Amount)>, usage: &JobUsage) -> Result<(), Rejected> {
+    /// Opens a copy of this job with `portions`, which reserve nothing, and settles it with `usage`.
+    async fn charge(&self, portions: Vec<(BucketName, Amount)>, usage: &JobUsage) -> Result<(), Rejected> {
         let job = Self { id: JobId(rand::random()), ..self.clone() };
-        let has_parts = !parts.is_empty();
-        let open = JobCommand::Reserve { id: job.id, parts, task: encode(&job.task) };
+        let has_portions = !portions.is_empty();
+        let open = JobCommand::Reserve { id: job.id, portions, task: encode(&job.task) };
         loop {
             match job.write(open.clone()).await {
                 Some(Ok(())) => break,
-                // Wait for another job to end. With parts, it may be the table of buckets that is full.
-                Some(Err(Rejected::Full { .. })) if !has_parts || job.is_table_full() => {}
+                // Wait for another job to end. With portions, it may be the table of buckets that is full.
+                Some(Err(Rejected::Full { .. })) if !has_portions || job.is_table_full() => {}
                 Some(Err(rejected)) => return Err(rejected),
                 // The cluster's decision is unknown.
                 None => {}

@@ -166,7 +166,8 @@ impl Gateway {
     }
 
     /// Whether a request that got no response from the cluster for `waited` should keep waiting. Unless this node had
-    /// already detected a partition, the likely cause is a leader election. An explicit `--admission-wait` is not extended.
+    /// already detected a partition, the likely cause is a leader election. An explicit `--admission-wait` is not
+    /// extended.
     pub(crate) fn waits_for_election(&self, waited: Duration) -> bool {
         self.limits.admission_wait.is_none()
             && self.member.partition_reason_before(waited).is_none()

@@ -1,7 +1,7 @@
 //! Authenticates and authorizes the client of a WebSocket connection.
 //!
-//! Each *turn* (one request for a response) is handled like an HTTP request. A WebSocket message has only a body, so
-//! the turn takes its URL, headers and credentials from the handshake, which `Client` keeps.
+//! Each turn is handled like an HTTP request. A WebSocket message has only a body, so the turn takes its URL, headers
+//! and credentials from the handshake, which `Client` keeps.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! Model APIs over WebSocket (RFC 6455). The handshake only opens the connection. Each turn on it is authenticated,
 //! routed, admitted and settled like an HTTP request, with the latest configuration and the handshake's headers.
-//!
-//! A *turn* is one request for a response, together with that response.
 
 mod client;
 mod event;

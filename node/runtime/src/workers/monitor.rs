@@ -1,8 +1,8 @@
 //! Measures whether a worker runs its tasks, and how long they wait.
 //!
-//! Another thread regularly spawns a *ping* on the worker. Tokio takes such a task after at most 31 of the worker's own,
-//! however many are ready. So a busy worker *responds* at once, and only a stuck one does not. The ping then yields,
-//! which puts it behind all ready tasks. The time until it ends is the worker's *lag*.
+//! Another thread regularly spawns a *ping* on the worker. Tokio takes such a task after at most 31 of the worker's
+//! own, however many are ready. So a busy worker *responds* at once, and only a stuck one does not. The ping then
+//! yields, which puts it behind all ready tasks. The time until it ends is the worker's *lag*.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

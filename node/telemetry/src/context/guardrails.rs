@@ -122,8 +122,8 @@ impl Results {
     pub(crate) fn has_exposed_finding(&self) -> bool {
         self.0.iter().any(|RuleResult { phase, result, .. }| {
             let is_any = |outcomes: &[Outcome]| outcomes.iter().any(|outcome| outcome.name() == *result);
-            // Flagged, unmasked and restored values are passed on unchanged. A masked or blocked value has been at the provider
-            // only if it was found in the response.
+            // Flagged, unmasked and restored values are passed on unchanged. A masked or blocked value has been at the
+            // provider only if it was found in the response.
             is_any(&[Outcome::Flagged, Outcome::Unmasked, Outcome::Restored])
                 || (*phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked, Outcome::Withheld]))
         })

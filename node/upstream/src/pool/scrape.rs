@@ -55,7 +55,7 @@ impl Scraper {
             let mut last_count = pool.requests.load(Ordering::Relaxed);
             let mut last_request_at = None::<Instant>;
             // Each node starts counting at a random number, so that the nodes' turns are spread out.
-            for turn in u64::from(rand::random::<u16>()).. {
+            for round in u64::from(rand::random::<u16>()).. {
                 tick.tick().await;
                 let count = pool.requests.load(Ordering::Relaxed);
                 if count != last_count {
@@ -63,7 +63,7 @@ impl Scraper {
                     last_request_at = Some(Instant::now());
                 }
                 if last_request_at.is_some_and(|last_request_at| last_request_at.elapsed() < IDLE_TIMEOUT)
-                    && is_turn(turn, node_count())
+                    && is_round(round, node_count())
                 {
                     join_all(targets.iter().map(|(address, load)| scrape(&client, scheme, address, load)))
                         .await;
@@ -81,8 +81,8 @@ impl Drop for Scraper {
 }
 
 /// Whether this node scrapes in this interval. On average, at most `MAX_SCRAPING_NODES` nodes do.
-fn is_turn(turn: u64, node_count: u64) -> bool {
-    turn.is_multiple_of(node_count.div_ceil(MAX_SCRAPING_NODES).max(1))
+fn is_round(round: u64, node_count: u64) -> bool {
+    round.is_multiple_of(node_count.div_ceil(MAX_SCRAPING_NODES).max(1))
 }
 
 /// Scrapes one endpoint. Errors are ignored, because the endpoint's monitor tracks failures.
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn the_total_scrape_rate_is_bounded_for_any_cluster_size() {
         for (nodes, per_second) in [(1, 4), (8, 32), (10, 20), (100, 30), (300, 31)] {
-            let scrapes = (1..=4_000).filter(|turn| is_turn(*turn, nodes)).count() as u64;
+            let scrapes = (1..=4_000).filter(|round| is_round(*round, nodes)).count() as u64;
             assert_eq!(scrapes * nodes / 1_000, per_second, "{nodes} nodes");
         }
     }

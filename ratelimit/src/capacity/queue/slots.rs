@@ -1,7 +1,7 @@
 //! Enforces a queue's concurrency limit.
 //!
-//! A *slot* is the right to run one request. Normally the queue's caller leases each slot from the leader. Nodes also
-//! tell each other how many requests they run, and these reports take over in three cases:
+//! Normally the queue's caller leases each slot from the leader. Nodes also tell each other how many requests they run,
+//! and these reports take over in three cases:
 //!
 //! - The leader is unreachable. Requests run without leased slots while the reported total is below the limit.
 //! - Slots are *stranded*: the leader denies them although no node uses them, because a node that is gone holds them.

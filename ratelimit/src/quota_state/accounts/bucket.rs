@@ -14,7 +14,7 @@ use crate::overrides::BucketLimit;
 use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::window::Window;
-use crate::window::rolling::{self, BucketPart};
+use crate::window::rolling::{self, SubBucket};
 
 /// The amounts of one budget for one key in one window. Its methods take a `rule`: the budget, with this bucket's
 /// override applied.
@@ -206,7 +206,7 @@ impl Bucket {
         let capacity = rolling.burst;
         let leased = self.outstanding - exactly_leased;
         let headroom = Amount::try_from(i128::from(capacity) - free - i128::from(leased)).unwrap_or(0);
-        let own_part = BucketPart {
+        let own_part = SubBucket {
             limit: rule.limit.saturating_sub(elsewhere.ceded_rate),
             capacity: capacity.saturating_sub(elsewhere.delegated_capacity),
         };

@@ -2,7 +2,8 @@
 //! 20, which the next window pays.
 //!
 //! A debt is dropped only if its budget is deleted, or if the bucket of a per-session budget closes because it is idle.
-//! Spend that was allowed at the time never becomes a debt, so neither lowering a limit nor a shadow budget creates one.
+//! Spend that was allowed at the time never becomes a debt, so neither lowering a limit nor a shadow budget creates
+//! one.
 
 use super::Accounts;
 use super::slab::BucketIndex;

@@ -1,7 +1,6 @@
 //! A lease: the part of a bucket that one session may spend. Its amounts are totals since it began and only grow.
 //!
-//! An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`). A
-//! *slot* is the index of a bucket or a lease in its table.
+//! An *exact* lease holds only what requests are waiting for, so its grants count as spent at once (see `exact`).
 
 use serde::{Deserialize, Serialize};
 

@@ -7,8 +7,6 @@
 //!
 //! For example, a bucket of 100 with 80 spent is lowered to 50. It is then empty, with an excess of 30. If it is raised
 //! to 100 again at once, it has 20, as before.
-//!
-//! A bucket's *rule* is its budget with the bucket's override applied, and `slot` is its index.
 
 use serde::{Deserialize, Serialize};
 

@@ -22,7 +22,8 @@ impl Accounts {
     pub(crate) const TABLES: RangeInclusive<u8> = BUCKETS..=OVERRUNS;
 
     pub(crate) fn write_tables<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
-        // Every field is named, so that a new one cannot be forgotten. The others have their own sections, or are derived.
+        // Every field is named, so that a new one cannot be forgotten. The others have their own sections, or are
+        // derived.
         let Self {
             buckets,
             leases,

@@ -7,8 +7,6 @@
 //!
 //! A lightly used bucket stays with the groups, which grant it without a round trip to another region, and keep
 //! granting it in a partition.
-//!
-//! `slot` is the index of a bucket, and `lease` is the index of a lease.
 
 use super::Urgency;
 use crate::budget::{BucketName, Enforcement};
@@ -92,8 +90,8 @@ impl QuotaState {
         })
     }
 
-    /// Whether one of the next windows of a limit per second is contended. Shares are requested ahead and end when their
-    /// window begins, so the current window shows them only until the next report.
+    /// Whether one of the next windows of a limit per second is contended. Shares are requested ahead and end when
+    /// their window begins, so the current window shows them only until the next report.
     fn will_be_contended(&self, name: &BucketName) -> bool {
         let Ok(current) = self.current_window(name) else { return false };
         let starts = (1..=BYPASSED_WINDOWS).map(|ahead| current.start.plus(ahead * SECOND_MS));

@@ -1,8 +1,7 @@
 //! Messages between the global quota state and regional quota states. Since data format 3, the logs of both quota
 //! states store them. See `regions` for the terms.
 //!
-//! A group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it. Its *grant
-//! permit* is the deadline until which it may use advances. A *row* is a usage total for the ledger.
+//! A group sends *reports* and receives *notices*. It *claims* an advance by reporting that it took it.
 //!
 //! A group is identified by a session ID. A *data format* is the version of the replicated data, and a message may be
 //! used only once the cluster has the format that introduced it.
@@ -88,8 +87,8 @@ pub enum RegionCommand {
         group: SessionId,
         /// The session whose journal has the rows, or `None` for the group's log.
         source: Option<SessionId>,
-        /// The rows of a source are sent in parts, numbered from 0. Each part is applied once.
-        part: u32,
+        /// The rows of a source are sent in chunks, numbered from 0. Each chunk is applied once.
+        chunk: u32,
         /// The rows.
         rows: Vec<(RowKey, Row)>,
     },

@@ -57,8 +57,8 @@ impl QuotaState {
             RegionCommand::ApplyNotices(notices) => self.apply_notices(notices, notifications),
             RegionCommand::Configure(rules) => self.configure(*rules),
             RegionCommand::ListSessions { group, by, sessions } => self.list_sessions(*group, *by, sessions),
-            RegionCommand::RecoverRows { group, source, part, rows } => {
-                self.recover_rows(*group, (*source, *part), rows)
+            RegionCommand::RecoverRows { group, source, chunk, rows } => {
+                self.recover_rows(*group, (*source, *chunk), rows)
             }
             RegionCommand::RestoreForfeits { group, report, forfeits } => {
                 self.restore_group_forfeits(*group, *report, forfeits)

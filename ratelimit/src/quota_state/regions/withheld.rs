@@ -1,8 +1,7 @@
 //! The part of a bucket's free amount that a session cannot be granted: advances and other regions' reserves.
 //!
 //! An advance is withheld until its group *claims* it, by reporting that it took it. That turns it into a lease. A
-//! holder is *silent* if it has stopped responding, so that nothing can be recalled from it. `slot` is the index of a
-//! bucket.
+//! holder is *silent* if it has stopped responding, so that nothing can be recalled from it.
 
 use std::collections::BTreeMap;
 

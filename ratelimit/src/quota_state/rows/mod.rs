@@ -1,4 +1,4 @@
-//! The quota state's table of usage. A *row* is the total for one consumer, model, backend and hour. Its totals only
+//! The quota state's table of usage. A row is the total for one consumer, model, backend and hour. Its totals only
 //! grow, so operators' corrections (`Change`) are stored separately.
 //!
 //! The table is kept small in one of two ways. A cluster that writes segments exports the whole table periodically
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::unit::Amount;
-use crate::usage::{Usage, subtract_part};
+use crate::usage::{Usage, subtract_sub_bucket};
 pub use columns::{Column, ColumnValues, PriceSource, SEARCH};
 pub use entries::{Cursor, Entry};
 use names::{NameId, Names};
@@ -117,13 +117,13 @@ impl Row {
     /// and stays unchanged.
     pub(crate) fn minus(&self, other: &Self) -> Option<Self> {
         Some(Self {
-            requests: subtract_part(self.requests, other.requests)?,
-            estimated_requests: subtract_part(self.estimated_requests, other.estimated_requests)?,
+            requests: subtract_sub_bucket(self.requests, other.requests)?,
+            estimated_requests: subtract_sub_bucket(self.estimated_requests, other.estimated_requests)?,
             usage: self.usage.minus(other.usage)?,
             estimated_usage: self.estimated_usage.minus(other.estimated_usage)?,
-            unknown_requests: subtract_part(self.unknown_requests, other.unknown_requests)?,
+            unknown_requests: subtract_sub_bucket(self.unknown_requests, other.unknown_requests)?,
             unknown_usage: self.unknown_usage.minus(other.unknown_usage)?,
-            cost_nano_usd: subtract_part(self.cost_nano_usd, other.cost_nano_usd)?,
+            cost_nano_usd: subtract_sub_bucket(self.cost_nano_usd, other.cost_nano_usd)?,
             prices: self.prices,
         })
     }

@@ -1,8 +1,8 @@
 //! Sums one table with filters and grouping, for tests and simulations. Nodes answer queries with `tollgate_ledger`,
 //! which also reads segments.
 //!
-//! The table has one *row* of usage per consumer, model, backend and hour. Old rows are *rolled up*, that is, merged
-//! into one row per day, month or year. An `Entry` is a row with its names, its period (`term`) and the operators'
+//! The table has one row of usage per consumer, model, backend and hour. Old rows are *rolled up*, that is, merged into
+//! one row per day, month or year. An `Entry` is a row with its names, its period (`term`) and the operators'
 //! corrections to it.
 
 use std::collections::BTreeMap;

@@ -4,8 +4,7 @@
 //! it first, and `sizes` divides the rest among the *holders*, which are nodes or regional groups. The code runs
 //! both in the leader's *global* quota state and in that of a regional group, which divides its own share.
 //!
-//! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
-//! holder has not spent or returned yet. A holder is *active* while it responds.
+//! A holder is *active* while it responds.
 
 use std::collections::BTreeSet;
 

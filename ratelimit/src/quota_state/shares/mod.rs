@@ -10,9 +10,6 @@
 //!
 //! A share is a lease, so the quota state's invariants apply. `allocation` computes the sizes. A regional group
 //! holds the shares of its nodes as one share of the leader's *global* bucket.
-//!
-//! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
-//! holder has not spent or returned yet.
 
 mod allocation;
 mod refill;

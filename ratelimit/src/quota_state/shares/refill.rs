@@ -3,9 +3,6 @@
 //!
 //! For example, if shares hold 30 of a bucket's capacity of 100, their holders refill at 30% of the rate, and the quota
 //! state at 70%. The 30 are *delegated*.
-//!
-//! `slot` is the index of a bucket, and `lease` is the index of a lease. A lease's *outstanding* amount is what its
-//! holder has not spent or returned yet.
 
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{BucketIndex, LeaseIndex, RefilledElsewhere};

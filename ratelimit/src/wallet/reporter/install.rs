@@ -1,8 +1,7 @@
-//! Installs the lease from the leader's response to one *item*, which is the entry for one lease in a batch, and drops
-//! leases that the leader no longer has. The module `verdict` handles what the leader did not grant.
+//! Installs the lease from the leader's response to one item, and drops leases that the leader no longer has. The
+//! module `verdict` handles what the leader did not grant.
 //!
-//! A local bucket always has a current *balance*, which has no lease until the first grant. Its *allowance* is what a
-//! budget that is not strict lets a node spend without a lease.
+//! A local bucket always has a current *balance*, which has no lease until the first grant.
 //!
 //! A lease's `Role` says what it does now: it pays (`Current`), is for a later window (`Next`), or only settles open
 //! reservations (`Ended`). An item's `ItemTarget` says what was sent: an update for a known lease (`Lease`), or a

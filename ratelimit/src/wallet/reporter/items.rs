@@ -1,5 +1,4 @@
-//! Builds the items that one local bucket contributes to a batch. An *item* is the entry for one lease: it reports the
-//! lease's totals to the leader, and may ask for more. The module `send` collects the items into batches.
+//! Builds the items that one local bucket contributes to a batch. The module `send` collects the items into batches.
 //!
 //! A lease request has a `need`, without which a waiting request cannot start, and a `want`, which also covers expected
 //! requests. *Unleased spend* is what a budget that is not strict has let this node spend before it had a lease. A

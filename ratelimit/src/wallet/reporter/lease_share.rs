@@ -1,5 +1,5 @@
 //! The node's side of one share (see `quota_state::shares`): refills it, keeps it within the size that the leader
-//! allows, and decides when to report it. A report is an *item*, the entry for one lease in a batch to the leader.
+//! allows, and decides when to report it. A report is an item.
 //!
 //! The node refills a share of a rolling bucket by itself, and reports spend only together with its refill. For
 //! example, a share of 10 that has spent 4 and refilled 3 reports 3 as settled and 3 as refilled, so the leader still
@@ -74,8 +74,8 @@ impl TrackedLease {
     /// The part of the bucket that the lease occupies: what is available or reserved, and the spend that awaits a
     /// refill.
     pub(super) fn capacity(&self) -> Amount {
-        let parts = self.handle.balance.lease.parts();
-        (parts.granted - parts.withdrawn).saturating_sub(self.totals().settled)
+        let counters = self.handle.balance.lease.counters();
+        (counters.granted - counters.withdrawn).saturating_sub(self.totals().settled)
     }
 
     /// Gives up what exceeds the share's size: first spend that awaits a refill, then the available balance.
@@ -100,12 +100,13 @@ impl TrackedLease {
         let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
 
         let rolling = Rolling { period_ms: fill_ms, burst: capacity };
-        // `refill` returns the amount refilled since the last call. That is at most the deficit of the last call, because
-        // a full bucket gains nothing. `refill` only measures elapsed time, so node time can stand in for a `Timestamp`.
+        // `refill` returns the amount refilled since the last call. That is at most the deficit of the last call,
+        // because a full bucket gains nothing. `refill` only measures elapsed time, so node time can stand in for a
+        // `Timestamp`.
         let rate = share.rate(capacity);
         let refill = rolling.refill(rate, &mut share.progress, Timestamp(now.0), share.deficit);
 
-        lease.grant(lease.parts().granted + refill);
+        lease.grant(lease.counters().granted + refill);
         share.refilled += refill;
         share.reportable += refill;
         share.deficit = lease.spent() - share.reportable;

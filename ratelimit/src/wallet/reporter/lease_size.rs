@@ -1,5 +1,5 @@
-//! Decides how much a node asks the leader to add to a stocked lease. A larger lease saves round trips, but if the machine
-//! is lost, all of its leases count as spent.
+//! Decides how much a node asks the leader to add to a stocked lease. A larger lease saves round trips, but if the
+//! machine is lost, all of its leases count as spent.
 
 use super::local_bucket_state::{LocalBucketState, MINOR_DIVISOR};
 use super::policy::{Policy, SizedFor};
@@ -87,7 +87,7 @@ impl LocalBucketState {
     ///
     /// For example, 9 running requests of 100 each give (900 - 100) / 4 = 200.
     fn room_for_concurrency(&self, sizing: Sizing) -> Amount {
-        let reserved = self.current().handle.balance.lease.parts().held().unwrap_or(0);
+        let reserved = self.current().handle.balance.lease.counters().held().unwrap_or(0);
         reserved.saturating_sub(sizing.typical) / FLUCTUATION_DIVISOR
     }
 

@@ -1,9 +1,8 @@
 //! Replaces the balance that pays for a local bucket's requests, when a window ends or its lease is given up. The old
 //! balance is *retired*: it pays for no new requests, but open reservations still settle into it.
 //!
-//! A *balance* holds a lease and an *allowance*, which is what a budget that is not strict lets the node spend without
-//! a lease. The allowance applies per window, so a new balance gets only what the earlier ones in its window have left.
-//! To *withdraw* an amount is to make it unspendable.
+//! A *balance* holds a lease and an allowance. The allowance applies per window, so a new balance gets only what the
+//! earlier ones in its window have left. To *withdraw* an amount is to make it unspendable.
 
 use std::sync::Arc;
 
@@ -39,7 +38,8 @@ impl LocalBucketState {
     pub(super) fn can_release(&self, now: NodeTime) -> bool {
         let tracked = self.current();
         let balance = &tracked.handle.balance;
-        let is_free = balance.lease.parts().held() == Some(0) && balance.allowance.parts().held() == Some(0);
+        let is_free =
+            balance.lease.counters().held() == Some(0) && balance.allowance.counters().held() == Some(0);
         let is_needed = self.is_sharing() || !self.waiting.is_empty();
         // The allowance comes back as the leader charges its spend to the bucket. That no longer matters once the
         // window has ended, and never matters for a shadow budget.

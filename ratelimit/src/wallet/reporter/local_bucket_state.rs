@@ -1,9 +1,8 @@
 //! The state that the reporter, which talks to the leader, keeps for one local bucket: its leases, its waiting requests
 //! and its spend rate. Sibling modules add the operations on it, such as `lease_switch`, `wait_queue` and `recall`.
 //!
-//! A *balance* holds a lease and an *allowance*, which is what the node may spend without a lease. There is always a
-//! current balance, but its lease has no ID until the first grant. To *restock* is to ask for more before any request
-//! has to wait.
+//! A *balance* holds a lease and an allowance. There is always a current balance, but its lease has no ID until the
+//! first grant. To *restock* is to ask for more before any request has to wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,7 @@
 //! The reporter: the part of the wallet that talks to the leader. It has one owner and at most one batch in flight. A
 //! request that the current lease can pay for never reaches this code.
 //!
-//! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`. A *batch* is one
-//! message to the leader. It has *items*, each about one lease, and *rows*, which are usage totals for the ledger.
+//! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`.
 //!
 //! This file holds the state, and creates and evicts entries. The work starts in four modules: `wait` queues the
 //! requests that need a lease, `send` builds batches, `receive` applies the responses, and `tick` runs the timers.
@@ -301,7 +300,7 @@ impl Reporter {
             ..Stats::default()
         };
         for tracked in self.entries.iter().flatten().flat_map(|entry| &entry.leases) {
-            let parts = tracked.handle.balance.lease.parts();
+            let parts = tracked.handle.balance.lease.counters();
             stats.leases += usize::from(tracked.id().is_some());
             stats.avail = stats.avail.saturating_add(parts.avail);
             stats.held = stats.held.saturating_add(parts.held().unwrap_or_default());
@@ -328,7 +327,7 @@ impl Reporter {
     pub(super) fn held(&self) -> BTreeMap<LeaseId, crate::unit::Amount> {
         let leases = self.entries.iter().flatten().flat_map(|entry| &entry.leases);
         let held = |tracked: &tracked::TrackedLease| {
-            tracked.handle.balance.lease.parts().held().expect("invariant 2")
+            tracked.handle.balance.lease.counters().held().expect("invariant 2")
         };
         leases.filter_map(|tracked| Some((tracked.id()?, held(tracked)))).collect()
     }

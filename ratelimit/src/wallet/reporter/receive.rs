@@ -1,10 +1,6 @@
 //! Applies the leader's responses and notifications. Grants carry totals, so handling a response twice has no effect.
 //!
-//! An *item* is the entry for one lease in a batch to the leader. A *row* is a usage total for the ledger.
-//! A *session* is this run of the node's process, which owns the leases. Every applied batch extends the time for which
-//! they may be spent, `valid_until`.
-//!
-//! `fault::planted` guards deliberate bugs that test the simulator. It is always false in production.
+//! Every applied batch extends the time for which the leases may be spent, `valid_until`.
 
 use std::sync::Arc;
 

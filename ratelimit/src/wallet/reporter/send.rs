@@ -1,8 +1,7 @@
 //! Builds batches from the local buckets that have changed. One batch is in flight at a time, and it is resent until it
 //! gets a response.
 //!
-//! A batch has *items*, each about one lease (see `items`), and *rows* of usage for the ledger. `index` identifies a
-//! local bucket in the reporter, and its `entry` is the reporter's state for it.
+//! `index` identifies a local bucket in the reporter, and its `entry` is the reporter's state for it.
 //!
 //! Leases may be spent only for a *validity period* after each batch, so an idle node sends empty batches as
 //! *heartbeats*. A *draining* node is shutting down, and reports everything without delay.

@@ -31,8 +31,8 @@ const SHRINK_DIVISOR: u64 = 8;
 pub(super) struct ShareSizer {
     /// The demand that the current lease does not show: what earlier leases served, and what was refused.
     past_demand: Amount,
-    /// The highest total so far. The total falls when a reservation is released, which must not count as new demand when
-    /// it rises again.
+    /// The highest total so far. The total falls when a reservation is released, which must not count as new demand
+    /// when it rises again.
     total: Amount,
     average: Demand,
     started_at: NodeTime,

@@ -84,7 +84,7 @@ impl LocalBucketState {
         }
 
         let Some(recent) = self.sample_share_demand(now) else { return ShareDecision::StopUntil(now) };
-        let reserved = self.current().handle.balance.lease.parts().held().unwrap_or(0);
+        let reserved = self.current().handle.balance.lease.counters().held().unwrap_or(0);
         let has_requests = self.backlog > 0 || reserved > 0;
         let is_idle = now.since(self.used_at) >= BUSY_MS.max(fill_ms);
         if !has_requests && (is_idle || self.is_wasteful(recent, request_size, fill_ms)) {

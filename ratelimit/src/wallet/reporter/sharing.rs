@@ -1,8 +1,8 @@
-//! Starts and stops a local bucket's shares. Sharing starts when requests keep waiting, and `share_upkeep` then sizes the
-//! shares and decides when to stop.
+//! Starts and stops a local bucket's shares. Sharing starts when requests keep waiting, and `share_upkeep` then sizes
+//! the shares and decides when to stop.
 //!
-//! The share of a rolling bucket is the current lease, which this node refills. With windows of one second, the node gets
-//! a separate share of each window in advance.
+//! The share of a rolling bucket is the current lease, which this node refills. With windows of one second, the node
+//! gets a separate share of each window in advance.
 
 use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::policy::{Load, Policy};

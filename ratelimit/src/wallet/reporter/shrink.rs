@@ -64,8 +64,8 @@ impl LocalBucketState {
 
     /// When to look for an unneeded amount. `None` if the lease cannot shrink.
     pub(super) fn shrink_check_at(&self, round_trip_ms: u64) -> Option<NodeTime> {
-        let parts = self.current().handle.balance.lease.parts();
-        let unspent = parts.avail.saturating_add(parts.held().unwrap_or(0));
+        let counters = self.current().handle.balance.lease.counters();
+        let unspent = counters.avail.saturating_add(counters.held().unwrap_or(0));
         if self.policy != Policy::Stocked(SizedFor::Spend) || unspent <= self.min_kept() {
             return None;
         }

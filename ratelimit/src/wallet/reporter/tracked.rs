@@ -1,8 +1,7 @@
-//! One lease of this node, and the totals already reported for it. These records belong to the *reporter*, the part
-//! of the wallet that talks to the leader.
+//! One lease of this node, and the totals already reported for it. These records belong to the reporter.
 //!
-//! A node's *allowance* is what a budget that is not strict lets it spend without a lease. Such spend is *overrun*. The
-//! leader *covers* overrun by charging it to the bucket, and the node may then use that part of its allowance again.
+//! The leader *covers* overrun by charging it to the bucket, and the node may then use that part of its allowance
+//! again.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use super::lease_share::LeaseShare;
 use crate::quota_state::command::LeaseId;
 use crate::time::{NodeTime, Span};
 use crate::unit::{Amount, MAX_AMOUNT};
-use crate::wallet::balance::Parts;
+use crate::wallet::balance::Counters;
 use crate::wallet::local_bucket::LeaseHandle;
 
 /// The role of a lease in its local bucket.
@@ -104,10 +103,11 @@ impl TrackedLease {
 
     /// The total taken from the lease and the allowance: what is spent, plus what running requests have reserved.
     pub(super) fn taken(&self) -> Amount {
-        let taken_from =
-            |parts: Parts| parts.granted.saturating_sub(parts.withdrawn).saturating_sub(parts.avail);
+        let taken_from = |counters: Counters| {
+            counters.granted.saturating_sub(counters.withdrawn).saturating_sub(counters.avail)
+        };
         let balance = &self.handle.balance;
-        taken_from(balance.lease.parts()).saturating_add(taken_from(balance.allowance.parts()))
+        taken_from(balance.lease.counters()).saturating_add(taken_from(balance.allowance.counters()))
     }
 
     /// The total spent, within the lease and beyond it.
@@ -117,8 +117,8 @@ impl TrackedLease {
 
     /// The size of this balance's allowance, excluding what was restored after the leader covered it.
     pub(super) fn allowance_size(&self) -> Amount {
-        let parts = self.handle.balance.allowance.parts();
-        parts.granted.saturating_sub(parts.withdrawn).saturating_sub(self.restored)
+        let counters = self.handle.balance.allowance.counters();
+        counters.granted.saturating_sub(counters.withdrawn).saturating_sub(self.restored)
     }
 
     pub(super) fn has_uncovered_overrun(&self) -> bool {

@@ -1,5 +1,4 @@
-//! Tracks how much of its *allowance* a node has used in each window. The allowance is what a bounded budget lets each
-//! node spend without a lease.
+//! Tracks how much of its *allowance* a node has used in each window.
 //!
 //! Each lease of a local bucket has its own *balance* with a counter for the allowance, but the allowance applies only
 //! once per window. So when a balance is *retired* (replaced), what it used is recorded here. This matters because a

@@ -1,6 +1,6 @@
-//! Acts on the leader's verdict on one *item*, which is the entry for one lease in a batch. If the leader did not grant
-//! what was asked for, the node either schedules a retry or caches a *denial*, with which it refuses similar requests
-//! without asking again. The module `install` has already added any granted amount.
+//! Acts on the leader's verdict on one item. If the leader did not grant what was asked for, the node either schedules
+//! a retry or caches a *denial*, with which it refuses similar requests without asking again. The module `install` has
+//! already added any granted amount.
 //!
 //! A request for an *exact* lease (see `exact`) has a *patience*: how long its requests would wait for a refill.
 

@@ -1,10 +1,9 @@
 //! Requests that wait for a lease, in a FIFO queue per local bucket. They are served under the reporter's lock, as soon
 //! as a grant is installed. New requests take no lock, so a part of each grant is set aside for the first waiter.
 //!
-//! The reporter is the part of the wallet that talks to the leader, and `index` identifies a local bucket in it. A
-//! request has one *part* per budget. A local bucket is *short* if it has less available than the part needs.
+//! A local bucket is *short* if it has less available than the portion needs.
 //!
-//! A request gets all its parts at once or none, so it holds nothing while it waits. It is queued only at the local
+//! A request gets all its portions at once or none, so it holds nothing while it waits. It is queued only at the local
 //! buckets that are short, and moves to another queue if a different one becomes short in the meantime.
 
 use smallvec::SmallVec;
@@ -13,7 +12,7 @@ use std::sync::Arc;
 use super::Reporter;
 use crate::time::NodeTime;
 use crate::unit::Amount;
-use crate::wallet::local_bucket::{LocalBucket, Part, Precedence};
+use crate::wallet::local_bucket::{LocalBucket, Portion, Precedence};
 use crate::wallet::refused::{RefusalReason, Refused};
 use crate::wallet::reservation::{WalletReservation, reserve};
 
@@ -48,28 +47,31 @@ pub struct WaitResult {
 #[derive(Debug)]
 pub(super) struct Waiter {
     /// What the request needs from each local bucket.
-    parts: SmallVec<[(Arc<LocalBucket>, Amount); 4]>,
+    portions: SmallVec<[(Arc<LocalBucket>, Amount); 4]>,
     enqueued_at: NodeTime,
     deadline: NodeTime,
 }
 
 impl Waiter {
-    /// Tries to reserve all the request's parts. Each local bucket sets part of a grant aside for its first waiter, and
-    /// the request may use that amount wherever it is first.
+    /// Tries to reserve all the request's portions. Each local bucket sets part of a grant aside for its first waiter,
+    /// and the request may use that amount wherever it is first.
     fn try_reserve(
         &self,
         reporter: &Reporter,
         ticket: u64,
         now: NodeTime,
     ) -> Result<WalletReservation, Refused> {
-        let parts: SmallVec<[Part<'_>; 4]> =
-            self.parts.iter().map(|(local_bucket, amount)| Part { local_bucket, amount: *amount }).collect();
+        let portions: SmallVec<[Portion<'_>; 4]> = self
+            .portions
+            .iter()
+            .map(|(local_bucket, amount)| Portion { local_bucket, amount: *amount })
+            .collect();
         let precedence = |local_bucket: &LocalBucket| {
             let entry = reporter.entries.get(local_bucket.index as usize).and_then(Option::as_ref);
             let is_first = entry.is_some_and(|entry| entry.is_first(ticket));
             if is_first { Precedence::First } else { Precedence::New }
         };
-        reserve(&reporter.shared, &parts, precedence, now)
+        reserve(&reporter.shared, &portions, precedence, now)
     }
 
     /// The refusal for a request whose deadline has passed. `NeedsLease` is not a final reason, so it is replaced: by
@@ -78,7 +80,7 @@ impl Waiter {
         if !refused.reason.needs_lease() {
             return refused;
         }
-        let (local_bucket, _) = &self.parts[refused.part];
+        let (local_bucket, _) = &self.portions[refused.portion];
         let entry = reporter.entries.get(local_bucket.index as usize).and_then(Option::as_ref);
         let has_responded = entry.is_some_and(|entry| entry.responded_at >= self.enqueued_at);
         let budget = local_bucket.name().budget;
@@ -94,47 +96,47 @@ impl Waiter {
 
     /// Whether the local bucket `index` has less than the request needs from it.
     fn is_short_at(&self, index: u32, now: NodeTime) -> bool {
-        let mut here = self.parts.iter().filter(|(local_bucket, _)| local_bucket.index == index);
+        let mut here = self.portions.iter().filter(|(local_bucket, _)| local_bucket.index == index);
         here.any(|(local_bucket, amount)| local_bucket.avail(now) < *amount)
     }
 }
 
 impl Reporter {
-    /// Reserves `parts` if that is possible now, or else queues the request at each local bucket that is short. If it
-    /// is queued, `on_ticket` gets its ticket while the lock is still held, before any result can be delivered.
+    /// Reserves `portions` if that is possible now, or else queues the request at each local bucket that is short. If
+    /// it is queued, `on_ticket` gets its ticket while the lock is still held, before any result can be delivered.
     pub(in crate::wallet) fn enqueue(
         &mut self,
-        parts: &[Part<'_>],
+        portions: &[Portion<'_>],
         deadline: NodeTime,
         now: NodeTime,
         on_ticket: impl FnOnce(Ticket),
     ) -> Enqueued {
         // A new window may have begun since the last tick. If so, switch to the lease that was fetched for it.
-        for part in parts {
-            let index = part.local_bucket.index;
+        for portion in portions {
+            let index = portion.local_bucket.index;
             let Some(entry) = self.entry(index) else { continue };
             let has_switched = entry.roll(now);
             if has_switched {
                 self.set_timer(index, Some(now)); // Existing waiters are served at the next tick.
             }
         }
-        let refused = match reserve(&self.shared, parts, |_| Precedence::New, now) {
+        let refused = match reserve(&self.shared, portions, |_| Precedence::New, now) {
             Err(refused) if refused.reason.needs_lease() => refused,
             result @ (Ok(_) | Err(_)) => return Enqueued::Ready(result),
         };
 
         // Refuse at once if a queue is full, or so overloaded that waiting is pointless.
-        let short = short_parts(parts, refused.part, now);
-        for &part_index in &short {
-            let Part { local_bucket, amount } = parts[part_index];
+        let short = short_portions(portions, refused.portion, now);
+        for &portion_index in &short {
+            let Portion { local_bucket, amount } = portions[portion_index];
             let Some(entry) = self.entry(local_bucket.index) else { continue };
             if entry.waiting.len() >= MAX_WAITERS {
                 let reason = RefusalReason::QueueFull { max: MAX_WAITERS };
-                return Enqueued::Ready(Err(Refused { part: part_index, reason }));
+                return Enqueued::Ready(Err(Refused { portion: portion_index, reason }));
             }
             if let Some(until_ms) = entry.refuse_overload(amount, now) {
                 let reason = RefusalReason::Exhausted { budget: local_bucket.name().budget, until_ms };
-                return Enqueued::Ready(Err(Refused { part: part_index, reason }));
+                return Enqueued::Ready(Err(Refused { portion: portion_index, reason }));
             }
         }
 
@@ -142,14 +144,17 @@ impl Reporter {
         let ticket = self.next_ticket;
         let waiter = Waiter {
             // A reservation takes at least 1 from each local bucket.
-            parts: parts.iter().map(|part| (Arc::clone(part.local_bucket), part.amount.max(1))).collect(),
+            portions: portions
+                .iter()
+                .map(|portion| (Arc::clone(portion.local_bucket), portion.amount.max(1)))
+                .collect(),
             enqueued_at: now,
             deadline,
         };
         self.waiters.insert(ticket, waiter);
         self.deadlines.insert((deadline, ticket));
-        for part_index in short {
-            let index = parts[part_index].local_bucket.index;
+        for portion_index in short {
+            let index = portions[portion_index].local_bucket.index;
             self.queue_at(index, ticket, now);
         }
         on_ticket(Ticket(ticket));
@@ -159,7 +164,7 @@ impl Reporter {
     /// Adds a waiter to the queue of the local bucket `index`.
     fn queue_at(&mut self, index: u32, ticket: u64, now: NodeTime) {
         let Some(waiter) = self.waiters.get(&ticket) else { return };
-        let of_local_bucket = waiter.parts.iter().filter(|(local_bucket, _)| local_bucket.index == index);
+        let of_local_bucket = waiter.portions.iter().filter(|(local_bucket, _)| local_bucket.index == index);
         let amount = of_local_bucket.fold(0, |sum: Amount, (_, amount)| sum.saturating_add(*amount));
         if let Some(entry) = self.entry(index) {
             entry.join_queue(ticket, amount);
@@ -179,7 +184,7 @@ impl Reporter {
     fn remove_waiter(&mut self, ticket: u64) {
         let Some(waiter) = self.waiters.remove(&ticket) else { return };
         self.deadlines.remove(&(waiter.deadline, ticket));
-        for (local_bucket, _) in &waiter.parts {
+        for (local_bucket, _) in &waiter.portions {
             self.dequeue_at(local_bucket.index, ticket);
         }
     }
@@ -198,7 +203,7 @@ impl Reporter {
             };
             match waiter.try_reserve(self, ticket, now) {
                 Err(refused) if refused.reason.needs_lease() => {
-                    let (short_bucket, _) = &waiter.parts[refused.part];
+                    let (short_bucket, _) = &waiter.portions[refused.portion];
                     let short_index = short_bucket.index;
                     // The request stays first in this queue while this local bucket is short, even if another one is
                     // short too. Its lease then continues to be requested.
@@ -286,9 +291,9 @@ impl Reporter {
     }
 }
 
-/// The indexes of all parts that are short, so that their leases are requested together. `refused_part` is always
+/// The indexes of all portions that are short, so that their leases are requested together. `refused_portion` is always
 /// included, even if another thread has released enough for it since.
-fn short_parts(parts: &[Part<'_>], refused_part: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
-    let lacks = |part: &Part<'_>| part.local_bucket.avail(now) < part.amount.max(1);
-    (0..parts.len()).filter(|at| *at == refused_part || lacks(&parts[*at])).collect()
+fn short_portions(portions: &[Portion<'_>], refused_portion: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
+    let lacks = |portion: &Portion<'_>| portion.local_bucket.avail(now) < portion.amount.max(1);
+    (0..portions.len()).filter(|at| *at == refused_portion || lacks(&portions[*at])).collect()
 }

@@ -76,7 +76,7 @@ impl World {
             let key = keys[at].clone();
             let intent = Intent { key: key.into(), usage: usage(RESERVED[at]), cost_nano_usd: 0, prices: 3 };
             let intent = Cow::Owned(intent);
-            records.push(Record::Reserved { hold: hold.id(), parts: Cow::Owned(Vec::new()), intent });
+            records.push(Record::Reserved { hold: hold.id(), portions: Cow::Owned(Vec::new()), intent });
         }
         let settled = [false; 2];
         Self {
@@ -98,8 +98,8 @@ impl World {
             hold.settle(&[], (self.keys[at].clone(), row(ACTUAL[at])));
         } else {
             let hold = self.holds[at].as_ref().unwrap().id();
-            let parts = Cow::Owned(Vec::new());
-            self.records.push(Record::Settled { hold, parts, key: None, row: row(ACTUAL[at]) });
+            let portions = Cow::Owned(Vec::new());
+            self.records.push(Record::Settled { hold, portions, key: None, row: row(ACTUAL[at]) });
             self.settled[at] = true;
         }
     }

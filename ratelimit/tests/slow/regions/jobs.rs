@@ -11,14 +11,14 @@ use tollgate_ratelimit::{Command, Outcome, Row, RowKey};
 use super::harness::{GLOBAL, Harness, LIMIT, ROLLING, bucket, minutes};
 
 const fn unfunded(is_leased: bool) -> Outcome {
-    Outcome::Rejected(Rejected::Unfunded { part: 0, is_leased })
+    Outcome::Rejected(Rejected::Unfunded { portion: 0, is_leased })
 }
 
 fn reserve(sim: &mut Harness, id: u8, amount: u64) -> Outcome {
-    let parts = vec![(bucket("alice"), amount)];
+    let portions = vec![(bucket("alice"), amount)];
     sim.apply(
         GLOBAL,
-        Command::Job(Box::new(JobCommand::Reserve { id: JobId([id; 16]), parts, task: String::new() })),
+        Command::Job(Box::new(JobCommand::Reserve { id: JobId([id; 16]), portions, task: String::new() })),
     )
 }
 
@@ -141,8 +141,9 @@ fn jobs_and_requests_together_never_exceed_the_limit() {
         for _ in 0..120 {
             let id = u8::try_from(below(12)).unwrap();
             let node = usize::try_from(below(3)).unwrap();
-            let held =
-                |sim: &Harness| sim.global().jobs().open.get(&JobId([id; 16])).map(|job| job.parts[0].amount);
+            let held = |sim: &Harness| {
+                sim.global().jobs().open.get(&JobId([id; 16])).map(|job| job.portions[0].amount)
+            };
             match below(8) {
                 0 | 1 => drop(reserve(&mut sim, id, below(200))),
                 2 => {
@@ -160,11 +161,11 @@ fn jobs_and_requests_together_never_exceed_the_limit() {
                     spent += lease.granted;
                 }
             }
-            let reserved: u64 = sim.global().jobs().open.values().map(|job| job.parts[0].amount).sum();
+            let reserved: u64 = sim.global().jobs().open.values().map(|job| job.portions[0].amount).sum();
             assert!(spent + reserved <= LIMIT, "seed {seed}: {spent} spent and {reserved} reserved");
         }
         sim.sync(&nodes, 5);
-        let reserved: u64 = sim.global().jobs().open.values().map(|job| job.parts[0].amount).sum();
+        let reserved: u64 = sim.global().jobs().open.values().map(|job| job.portions[0].amount).sum();
         assert_eq!(totals(&sim), (spent + reserved, settled), "seed {seed}");
     }
 }

@@ -74,10 +74,10 @@ fn a_lease_that_returns_long_after_the_limit_was_lowered_is_not_lent_again() {
     }
 }
 
-fn recover(group: SessionId, source: Option<SessionId>, part: u32) -> RegionCommand {
+fn recover(group: SessionId, source: Option<SessionId>, chunk: u32) -> RegionCommand {
     let key = RowKey { consumer: "alice".into(), model: "m".into(), backend: "b".into(), hour: 1_666 };
     let rows = vec![(key, Row { requests: 1, ..Row::default() })];
-    RegionCommand::RecoverRows { group, source, part, rows }
+    RegionCommand::RecoverRows { group, source, chunk, rows }
 }
 
 fn requests(sim: &Harness) -> u64 {
@@ -91,11 +91,11 @@ fn rows_of_a_lost_group_are_recovered_once() {
         configured(Window::Lifetime, LIMIT, Rules::default());
     assert!(matches!(sim.apply(GLOBAL, recover(group, None, 0)), Outcome::Rejected(_)), "it is still open");
     sim.apply(GLOBAL, RegionCommand::GiveUp { group });
-    assert!(matches!(sim.apply(GLOBAL, recover(group, None, 1)), Outcome::Rejected(_)), "part 0 is missing");
-    for (source, part, expected) in [(None, 0, 1), (None, 0, 1), (None, 1, 2), (Some(session), 0, 3)] {
-        sim.apply(GLOBAL, recover(group, source, part));
+    assert!(matches!(sim.apply(GLOBAL, recover(group, None, 1)), Outcome::Rejected(_)), "chunk 0 is missing");
+    for (source, chunk, expected) in [(None, 0, 1), (None, 0, 1), (None, 1, 2), (Some(session), 0, 3)] {
+        sim.apply(GLOBAL, recover(group, source, chunk));
         sim.restart();
-        assert_eq!(requests(&sim), expected, "{source:?}, part {part}");
+        assert_eq!(requests(&sim), expected, "{source:?}, chunk {chunk}");
     }
 }
 

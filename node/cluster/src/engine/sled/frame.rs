@@ -1,9 +1,9 @@
-//! The storage format in sled: each entry is split into parts, with a checksum that chains it to the previous entry.
+//! The storage format in sled: each entry is split into chunks, with a checksum that chains it to the previous entry.
 //!
 //! ```text
-//!  e <index> <part 0>  →  previous chain · chain · length · first bytes of the body
-//!  e <index> <part 1>  →  more bytes
-//!  s <slot>            →  checksum · vote count · value
+//!  e <index> <chunk 0>  →  previous chain · chain · length · first bytes of the body
+//!  e <index> <chunk 1>  →  more bytes
+//!  s <meta key>            →  checksum · vote count · value
 //!  a                   →  checksum · index · chain     the anchor: the last purged entry
 //! ```
 //!
@@ -11,25 +11,25 @@
 //! another history is detected. Bodies are split because sled moves any page (about 20 values) over 128 KiB to a
 //! separate file, in a directory that is never synced.
 //!
-//! A *slot* holds one of the single values that Raft stores besides its entries: the vote, the committed position or
-//! the purged position. The *vote count* is the number of votes saved so far, which reveals a lost vote. Raft *purges*
-//! the oldest entries once a snapshot covers them.
+//! A *meta key* holds one of the single values that Raft stores besides its entries: the vote, the committed position
+//! or the purged position. The *vote count* is the number of votes saved so far, which reveals a lost vote. Raft
+//! *purges* the oldest entries once a snapshot covers them.
 
 use bytes::Buf as _;
 
-use super::super::{Record, Slot};
+use super::super::{MetaKey, Record};
 
 /// Maximum size of a value. Twenty values stay well below sled's page size limit.
-const PART_BYTES: usize = 4096;
+const CHUNK_BYTES: usize = 4096;
 /// Size of the header before a body: previous chain, chain and length.
 const HEADER_BYTES: usize = 12;
-/// Limited by the 16-bit part number in the key.
-const MAX_BODY_BYTES: usize = PART_BYTES * 65_535;
+/// Limited by the 16-bit chunk number in the key.
+const MAX_BODY_BYTES: usize = CHUNK_BYTES * 65_535;
 
 /// The first byte of an entry's key.
 const ENTRY: u8 = b'e';
-/// The first byte of a slot's key.
-const SLOT: u8 = b's';
+/// The first byte of a meta key's key.
+const META_KEY: u8 = b's';
 /// The key of the anchor.
 pub(super) const ANCHOR: [u8; 1] = [b'a'];
 
@@ -48,20 +48,22 @@ pub(super) struct Anchor {
 /// A parsed sled key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
-    Entry { index: u64, part: u16 },
-    Slot(Slot),
+    Entry { index: u64, chunk: u16 },
+    MetaKey(MetaKey),
     Anchor,
 }
 
 impl Key {
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, Corruption> {
         let parsed = match bytes {
-            // An 8-byte index and a 2-byte part number must follow.
-            [ENTRY, rest @ ..] => rest.split_first_chunk().and_then(|(index, part)| {
-                let part = u16::from_be_bytes(part.try_into().ok()?);
-                Some(Self::Entry { index: u64::from_be_bytes(*index), part })
+            // An 8-byte index and a 2-byte chunk number must follow.
+            [ENTRY, rest @ ..] => rest.split_first_chunk().and_then(|(index, chunk)| {
+                let chunk = u16::from_be_bytes(chunk.try_into().ok()?);
+                Some(Self::Entry { index: u64::from_be_bytes(*index), chunk })
             }),
-            [SLOT, tag] => Slot::ALL.into_iter().find(|slot| slot_tag(*slot) == *tag).map(Self::Slot),
+            [META_KEY, tag] => {
+                MetaKey::ALL.into_iter().find(|meta_key| meta_key_tag(*meta_key) == *tag).map(Self::MetaKey)
+            }
             _ if bytes == ANCHOR => Some(Self::Anchor),
             _ => None,
         };
@@ -69,29 +71,29 @@ impl Key {
     }
 }
 
-/// The key of one part of an entry: the byte `ENTRY`, 8 bytes of index and 2 bytes of part number. The numbers are
-/// big-endian, so that keys sort by index, then by part.
-pub(super) fn entry_key(index: u64, part: u16) -> [u8; 11] {
+/// The key of one chunk of an entry: the byte `ENTRY`, 8 bytes of index and 2 bytes of chunk number. The numbers are
+/// big-endian, so that keys sort by index, then by chunk.
+pub(super) fn entry_key(index: u64, chunk: u16) -> [u8; 11] {
     let mut key = [0; 11];
     key[0] = ENTRY;
     key[1..9].copy_from_slice(&index.to_be_bytes());
-    key[9..].copy_from_slice(&part.to_be_bytes());
+    key[9..].copy_from_slice(&chunk.to_be_bytes());
     key
 }
 
-pub(super) fn slot_key(slot: Slot) -> [u8; 2] {
-    [SLOT, slot_tag(slot)]
+pub(super) fn meta_key_key(meta_key: MetaKey) -> [u8; 2] {
+    [META_KEY, meta_key_tag(meta_key)]
 }
 
-fn slot_tag(slot: Slot) -> u8 {
-    match slot {
-        Slot::Vote => b'v',
-        Slot::Committed => b'c',
-        Slot::Purged => b'p',
+fn meta_key_tag(meta_key: MetaKey) -> u8 {
+    match meta_key {
+        MetaKey::Vote => b'v',
+        MetaKey::Committed => b'c',
+        MetaKey::Purged => b'p',
     }
 }
 
-/// Encodes an entry. Returns its parts in order, and its chain. Fails if the body exceeds `MAX_BODY_BYTES`.
+/// Encodes an entry. Returns its chunks in order, and its chain. Fails if the body exceeds `MAX_BODY_BYTES`.
 pub(super) fn encode_entry(record: &Record, previous_chain: u32) -> Result<(Vec<Vec<u8>>, u32), Corruption> {
     let actual = record.body.len();
     let length = match u32::try_from(actual) {
@@ -103,10 +105,10 @@ pub(super) fn encode_entry(record: &Record, previous_chain: u32) -> Result<(Vec<
     };
 
     let chain = chain(record, previous_chain);
-    let (in_first_part, rest) = record.body.split_at(record.body.len().min(PART_BYTES - HEADER_BYTES));
+    let (in_first_chunk, rest) = record.body.split_at(record.body.len().min(CHUNK_BYTES - HEADER_BYTES));
     let header = [previous_chain.to_le_bytes(), chain.to_le_bytes(), length.to_le_bytes()];
-    let mut values = vec![[header.as_flattened(), in_first_part].concat()];
-    values.extend(rest.chunks(PART_BYTES).map(<[u8]>::to_vec));
+    let mut values = vec![[header.as_flattened(), in_first_chunk].concat()];
+    values.extend(rest.chunks(CHUNK_BYTES).map(<[u8]>::to_vec));
     Ok((values, chain))
 }
 
@@ -119,14 +121,14 @@ fn chain(record: &Record, previous_chain: u32) -> u32 {
     sum.finalize()
 }
 
-/// Reassembles an entry from its parts.
+/// Reassembles an entry from its chunks.
 pub(super) struct EntryAssembler {
     index: u64,
     previous_chain: u32,
     chain: u32,
     /// The length of the whole body, according to the header.
     length: usize,
-    next_part: u16,
+    next_chunk: u16,
     body: Vec<u8>,
 }
 
@@ -139,7 +141,7 @@ pub(super) struct VerifiedEntry {
 }
 
 impl EntryAssembler {
-    /// Starts with an entry's first part.
+    /// Starts with an entry's first chunk.
     pub(super) fn begin(index: u64, mut value: &[u8]) -> Result<Self, Corruption> {
         let actual = value.len();
         if actual < HEADER_BYTES {
@@ -149,17 +151,24 @@ impl EntryAssembler {
         let previous_chain = value.get_u32_le();
         let chain = value.get_u32_le();
         let length = value.get_u32_le();
-        Ok(Self { index, previous_chain, chain, length: length as usize, next_part: 1, body: value.to_vec() })
+        Ok(Self {
+            index,
+            previous_chain,
+            chain,
+            length: length as usize,
+            next_chunk: 1,
+            body: value.to_vec(),
+        })
     }
 
-    /// Adds the next part.
-    pub(super) fn add(&mut self, index: u64, part: u16, value: &[u8]) -> Result<(), Corruption> {
-        if index != self.index || part != self.next_part {
+    /// Adds the next chunk.
+    pub(super) fn add(&mut self, index: u64, chunk: u16, value: &[u8]) -> Result<(), Corruption> {
+        if index != self.index || chunk != self.next_chunk {
             let expected = self.index;
-            let next = self.next_part;
-            return Err(format!("expected part {next} of entry {expected}, got part {part} of {index}"));
+            let next = self.next_chunk;
+            return Err(format!("expected part {next} of entry {expected}, got part {chunk} of {index}"));
         }
-        self.next_part = self.next_part.wrapping_add(1);
+        self.next_chunk = self.next_chunk.wrapping_add(1);
         self.body.extend_from_slice(value);
         Ok(())
     }
@@ -191,16 +200,16 @@ impl EntryAssembler {
     }
 }
 
-/// Encodes a slot's value, with the number of votes saved so far.
-pub(super) fn encode_slot(count: u64, value: &[u8]) -> Vec<u8> {
+/// Encodes a meta key's value, with the number of votes saved so far.
+pub(super) fn encode_meta_key(count: u64, value: &[u8]) -> Vec<u8> {
     with_checksum(&[&count.to_le_bytes(), value].concat())
 }
 
-/// Decodes a slot into its vote count and its value.
-pub(super) fn parse_slot(slot: Slot, bytes: &[u8]) -> Result<(u64, Vec<u8>), Corruption> {
-    let rest = verify_checksum(bytes).map_err(|detail| format!("{slot:?}: {detail}"))?;
+/// Decodes a meta key into its vote count and its value.
+pub(super) fn parse_meta_key(meta_key: MetaKey, bytes: &[u8]) -> Result<(u64, Vec<u8>), Corruption> {
+    let rest = verify_checksum(bytes).map_err(|detail| format!("{meta_key:?}: {detail}"))?;
     let Some((count, value)) = rest.split_first_chunk() else {
-        return Err(format!("{slot:?}: expected at least 8 bytes, got {}", rest.len()));
+        return Err(format!("{meta_key:?}: expected at least 8 bytes, got {}", rest.len()));
     };
     Ok((u64::from_le_bytes(*count), value.to_vec()))
 }

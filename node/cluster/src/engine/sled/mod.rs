@@ -7,7 +7,7 @@
 //! | `flush` writes pages but does not sync them | [`sync`](LogEngine::sync) also calls `fdatasync` on a separate descriptor |
 //! | Configuration and directories are never synced | They are synced once, when the log is created |
 //! | An unreadable file may open as an empty store | A marker file, and a checksum chain over all entries |
-//! | Large pages go to files that are never synced | Bodies are split into small parts |
+//! | Large pages go to files that are never synced | Bodies are split into small chunks |
 //! | Some corruption causes a panic | Caught on open, and afterwards by the writer |
 //!
 //! Cost, from `cargo bench -p tollgate-cluster --bench log` with 512-byte entries on two busy cores. CPU time is
@@ -28,7 +28,7 @@
 //! Terms:
 //! - An entry's *chain* is a checksum that also covers the chain of the previous entry.
 //! - The *anchor* is the index and chain of the last purged entry. The first remaining entry links to it.
-//! - A *slot* holds a single value besides the entries, such as Raft's vote.
+//! - A *meta key* holds a single value besides the entries, such as Raft's vote.
 //! - The log's *progress* is its last index and the number of votes that it has saved.
 //! - The *marker* is a file with the progress that the log has certainly reached. A log with less has lost data.
 //!   Updating it is the engine's *housekeeping*, and happens about once per second.
@@ -52,7 +52,7 @@ use ::sled::{Batch, Db};
 pub use self::error::{LogProgress, OpenError, Owner};
 use self::frame::{Anchor, EntryAssembler};
 use self::scan::{corruption_error, from_sled_error, scan};
-use super::{LogEngine, Record, Slot, check_follows};
+use super::{LogEngine, MetaKey, Record, check_follows};
 
 /// Maximum entries removed per batch. sled keeps a batch in memory and blocks readers while it applies the batch.
 const REMOVE_BATCH_SIZE: u64 = 256;
@@ -124,26 +124,26 @@ impl LogEngine for SledEngine {
         self.guarded(|engine| engine.remove_prefix(last))
     }
 
-    fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()> {
+    fn put(&mut self, meta_key: MetaKey, value: &[u8]) -> io::Result<()> {
         self.guarded(|engine| {
-            // Each slot is stored with the number of votes saved so far. On open, that number is read from the vote
-            // slot.
+            // Each meta key is stored with the number of votes saved so far. On open, that number is read from the vote
+            // meta key.
             let mut votes = engine.summary.votes;
-            if slot == Slot::Vote {
+            if meta_key == MetaKey::Vote {
                 votes += 1;
             }
-            let bytes = frame::encode_slot(votes, value);
-            engine.db.insert(frame::slot_key(slot), bytes).map_err(from_sled_error)?;
+            let bytes = frame::encode_meta_key(votes, value);
+            engine.db.insert(frame::meta_key_key(meta_key), bytes).map_err(from_sled_error)?;
             engine.summary.votes = votes;
             engine.unsynced = true;
             Ok(())
         })
     }
 
-    fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
+    fn read(&self, meta_key: MetaKey) -> io::Result<Option<Vec<u8>>> {
         self.check_failure()?;
         // Return the value without the vote count that `put` has stored with it.
-        Ok(open::read_slot(&self.db, slot)?.map(|(_, value)| value))
+        Ok(open::read_meta_key(&self.db, meta_key)?.map(|(_, value)| value))
     }
 
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {
@@ -227,15 +227,15 @@ impl SledEngine {
         if tip > stored { Some(tip) } else { None }
     }
 
-    /// Stores the entries in one atomic batch. Each entry is split into parts, which have their own keys.
+    /// Stores the entries in one atomic batch. Each entry is split into chunks, which have their own keys.
     fn insert(&mut self, entries: &[Record]) -> io::Result<()> {
         let mut batch = Batch::default();
         let mut summary = self.summary;
         for record in entries {
             check_follows(summary.progress().index, record)?;
             let (values, chain) = frame::encode_entry(record, summary.chain).map_err(corruption_error)?;
-            for (part, value) in (0..).zip(values) {
-                batch.insert(&frame::entry_key(record.index, part), value);
+            for (chunk, value) in (0..).zip(values) {
+                batch.insert(&frame::entry_key(record.index, chunk), value);
             }
             summary.push(record.index, chain);
         }
@@ -343,7 +343,7 @@ impl SledEngine {
     fn chain_of(&self, index: u64) -> io::Result<u32> {
         let header = self.db.get(frame::entry_key(index, 0)).map_err(from_sled_error)?;
         let header = header.ok_or_else(|| corruption_error(format!("entry {index} is missing")))?;
-        EntryAssembler::begin(index, &header).map(|parts| parts.chain()).map_err(corruption_error)
+        EntryAssembler::begin(index, &header).map(|chunks| chunks.chain()).map_err(corruption_error)
     }
 
     /// Waits for the background write of the marker, if one was started.

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use ::sled::Db;
 
-use super::super::{LogEngine, Slot};
+use super::super::{LogEngine, MetaKey};
 use super::frame;
 use super::scan::{corruption_error, from_sled_error, scan};
 use super::tip::Tip;
@@ -122,11 +122,11 @@ fn record_loss(directory: &Path, owner: Owner, expected: LogProgress, found: Log
     marker::store(&directory.join(MARKER), owner, found)
 }
 
-/// Reads a slot, which holds a single value such as Raft's vote. Returns the number of votes that had been saved when
-/// the slot was written, and the value.
-pub(super) fn read_slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)>> {
-    let bytes = db.get(frame::slot_key(slot)).map_err(from_sled_error)?;
-    bytes.map(|bytes| frame::parse_slot(slot, &bytes).map_err(corruption_error)).transpose()
+/// Reads a meta key, which holds a single value such as Raft's vote. Returns the number of votes that had been saved
+/// when the meta key was written, and the value.
+pub(super) fn read_meta_key(db: &Db, meta_key: MetaKey) -> io::Result<Option<(u64, Vec<u8>)>> {
+    let bytes = db.get(frame::meta_key_key(meta_key)).map_err(from_sled_error)?;
+    bytes.map(|bytes| frame::parse_meta_key(meta_key, &bytes).map_err(corruption_error)).transpose()
 }
 
 /// Opens or creates the store, and verifies its checksums. The caller compares the result with the marker.
@@ -210,10 +210,11 @@ fn verify(db: &Db) -> io::Result<StoreSummary> {
     let anchor = db.get(frame::ANCHOR).map_err(from_sled_error)?;
     let anchor = anchor.map(|bytes| frame::parse_anchor(&bytes).map_err(corruption_error)).transpose()?;
     let mut summary = StoreSummary { anchor, ..StoreSummary::default() };
-    // Reading a slot verifies its checksum, so all are read. Only the vote slot has the current number of votes.
-    for slot in Slot::ALL {
-        let votes = read_slot(db, slot)?.map_or(0, |(votes, _)| votes);
-        if slot == Slot::Vote {
+    // Reading a meta key verifies its checksum, so all are read. Only the vote meta key has the current number of
+    // votes.
+    for meta_key in MetaKey::ALL {
+        let votes = read_meta_key(db, meta_key)?.map_or(0, |(votes, _)| votes);
+        if meta_key == MetaKey::Vote {
             summary.votes = votes;
         }
     }

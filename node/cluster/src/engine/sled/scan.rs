@@ -1,4 +1,4 @@
-//! Reads entries from sled, reassembling their parts and reporting the location of any corruption.
+//! Reads entries from sled, reassembling their chunks and reporting the location of any corruption.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -17,34 +17,34 @@ pub(super) fn scan(
 }
 
 fn next_entry(values: &mut Iter) -> io::Result<Option<VerifiedEntry>> {
-    let Some(StoredPart { index, part, value }) = next_part(values)? else { return Ok(None) };
-    if part != 0 {
-        return Err(corruption_error(format!("expected part 0 of entry {index}, got part {part}")));
+    let Some(StoredChunk { index, chunk, value }) = next_chunk(values)? else { return Ok(None) };
+    if chunk != 0 {
+        return Err(corruption_error(format!("expected part 0 of entry {index}, got part {chunk}")));
     }
     let mut entry = EntryAssembler::begin(index, &value).map_err(corruption_error)?;
     while !entry.is_complete() {
         // If the values end first, `finish` reports that the entry is incomplete.
-        let Some(StoredPart { index, part, value }) = next_part(values)? else { break };
-        entry.add(index, part, &value).map_err(corruption_error)?;
+        let Some(StoredChunk { index, chunk, value }) = next_chunk(values)? else { break };
+        entry.add(index, chunk, &value).map_err(corruption_error)?;
     }
     entry.finish().map(Some).map_err(corruption_error)
 }
 
 /// One part of an entry, as sled stores it.
-struct StoredPart {
+struct StoredChunk {
     /// The entry's log index.
     index: u64,
-    /// The part's number within the entry, starting at 0.
-    part: u16,
+    /// The chunk's number within the entry, starting at 0.
+    chunk: u16,
     value: IVec,
 }
 
-fn next_part(values: &mut Iter) -> io::Result<Option<StoredPart>> {
+fn next_chunk(values: &mut Iter) -> io::Result<Option<StoredChunk>> {
     let Some((key, value)) = values.next().transpose().map_err(from_sled_error)? else { return Ok(None) };
-    let Key::Entry { index, part } = Key::parse(&key).map_err(corruption_error)? else {
+    let Key::Entry { index, chunk } = Key::parse(&key).map_err(corruption_error)? else {
         return Err(corruption_error(format!("expected an entry key, got {:02x?}", key.to_vec())));
     };
-    Ok(Some(StoredPart { index, part, value }))
+    Ok(Some(StoredChunk { index, chunk, value }))
 }
 
 pub(super) fn corruption_error(detail: Corruption) -> io::Error {

@@ -23,7 +23,7 @@ fn journal() -> (tempfile::TempDir, Arc<Journal>) {
 fn reserve(journal: &Arc<Journal>, hold: u64) -> PendingWrite {
     let key = Arc::new(RowKey { consumer: "c".into(), model: "m".into(), backend: "b".into(), hour: 0 });
     let intent = Cow::Owned(Intent { key, usage: Usage::default(), cost_nano_usd: 0, prices: 0 });
-    journal.append(|| Record::Reserved { hold, parts: Cow::Borrowed(&[]), intent })
+    journal.append(|| Record::Reserved { hold, portions: Cow::Borrowed(&[]), intent })
 }
 
 /// The session and the number of open reservations that a restart would find.

@@ -10,8 +10,8 @@
 //! order of their appends, so a crash loses only the newest, and nothing that depends on them has happened.
 //!
 //! A request locks only its own worker's queue. Whoever writes moves the records from there to the [`Log`]. While the
-//! disk fails, the node admits no requests. The log still takes the records of running requests, and the next checkpoint
-//! stores them.
+//! disk fails, the node admits no requests. The log still takes the records of running requests, and the next
+//! checkpoint stores them.
 //!
 //! A *checkpoint* replaces the file with a new one that starts from a copy of the current state. This keeps the file
 //! small, and repairs a *broken* journal, which is one that has had an error. *Workers* are the threads that serve

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 use tollgate_cluster::engine::sled::SledEngine;
 use tollgate_cluster::engine::writer::{self, SyncCallback};
-use tollgate_cluster::engine::{LogEngine, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey};
 
 use crate::log::bodies::{OWNER, records};
 
@@ -150,7 +150,7 @@ async fn writes_until_it_is_killed() {
     let mut next = engine.range().unwrap().map_or(1, |(_, last)| last + 1);
     let (log, _thread) = writer::start(engine).unwrap();
     let mut vote =
-        log.read(Slot::Vote).unwrap().map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()));
+        log.read(MetaKey::Vote).unwrap().map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()));
     print_line("ready");
     let permits = Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT));
     let failed = Arc::new(AtomicBool::new(false));
@@ -171,7 +171,7 @@ async fn writes_until_it_is_killed() {
         next = last + 1;
         if next % 50 < batch {
             vote += 1;
-            if let Err(error) = log.save(Slot::Vote, vote.to_le_bytes().to_vec()).await {
+            if let Err(error) = log.save(MetaKey::Vote, vote.to_le_bytes().to_vec()).await {
                 break error;
             }
             print_line(&format!("voted {vote}"));
@@ -181,7 +181,7 @@ async fn writes_until_it_is_killed() {
         }
     };
     print_line(&format!("failed {outcome}"));
-    let refused = log.save(Slot::Vote, (vote + 1).to_le_bytes().to_vec()).await;
+    let refused = log.save(MetaKey::Vote, (vote + 1).to_le_bytes().to_vec()).await;
     print_line(&refused.map_or_else(|error| format!("refused {error}"), |()| "accepted".to_owned()));
 }
 

@@ -2,7 +2,7 @@
 
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::sled::{OpenError, SledEngine};
-use tollgate_cluster::engine::{LogEngine, Record, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey, Record};
 
 use crate::log::bodies::{OWNER, Random, record, records};
 
@@ -36,7 +36,7 @@ fn engines_agree_on_a_random_history() {
 fn change(engine: &mut dyn LogEngine, random: &mut Random) {
     let range = engine.range().unwrap();
     let purged =
-        engine.read(Slot::Purged).unwrap().map(|bytes| u64::from_le_bytes(bytes.try_into().unwrap()));
+        engine.read(MetaKey::Purged).unwrap().map(|bytes| u64::from_le_bytes(bytes.try_into().unwrap()));
     let (first, end) = range.map_or_else(
         || purged.map_or((0, 0), |purged| (purged + 1, purged + 1)),
         |(first, last)| (first, last + 1),
@@ -51,11 +51,11 @@ fn change(engine: &mut dyn LogEngine, random: &mut Random) {
         }
         6 => {
             let upto = first + random.below(end - first + 3);
-            engine.put(Slot::Purged, &upto.max(purged.unwrap_or(0)).to_le_bytes()).unwrap();
+            engine.put(MetaKey::Purged, &upto.max(purged.unwrap_or(0)).to_le_bytes()).unwrap();
             engine.purge(upto).unwrap();
         }
-        7 => engine.put(Slot::Vote, &random.below(99).to_le_bytes()).unwrap(),
-        8 => engine.put(Slot::Committed, &[]).unwrap(),
+        7 => engine.put(MetaKey::Vote, &random.below(99).to_le_bytes()).unwrap(),
+        8 => engine.put(MetaKey::Committed, &[]).unwrap(),
         _ => engine.sync().unwrap(),
     }
 }
@@ -67,8 +67,8 @@ fn observe(engine: &dyn LogEngine, seed: u64) -> Observation {
     let range = engine.range().unwrap();
     let (first, last) = range.unwrap_or_default();
     let begin = (first + random.below(last - first + 2)).saturating_sub(1);
-    let slots = Slot::ALL.map(|slot| engine.read(slot).unwrap());
-    (range, engine.entries(begin, begin + random.below(50)).unwrap(), slots.to_vec())
+    let meta_keys = MetaKey::ALL.map(|meta_key| engine.read(meta_key).unwrap());
+    (range, engine.entries(begin, begin + random.below(50)).unwrap(), meta_keys.to_vec())
 }
 
 #[test]
@@ -78,13 +78,13 @@ fn reopened_log_keeps_its_content() {
     engine.append(&records(1, 300)).unwrap();
     engine.purge(250).unwrap();
     engine.truncate_after(Some(280)).unwrap();
-    engine.put(Slot::Vote, b"me").unwrap();
+    engine.put(MetaKey::Vote, b"me").unwrap();
     drop(engine);
 
     let engine = SledEngine::open(directory.path(), OWNER).unwrap();
     assert_eq!(engine.range().unwrap(), Some((251, 280)));
     assert_eq!(engine.entries(0, u64::MAX).unwrap(), records(251, 280));
-    assert_eq!(engine.read(Slot::Vote).unwrap().as_deref(), Some(&b"me"[..]));
+    assert_eq!(engine.read(MetaKey::Vote).unwrap().as_deref(), Some(&b"me"[..]));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn marker_is_updated_on_votes_and_when_idle() {
     };
     group(&mut engine, 1);
     assert!(marked().contains("reached nothing\nvotes 0\n"), "not with each group");
-    engine.put(Slot::Vote, b"me").unwrap();
+    engine.put(MetaKey::Vote, b"me").unwrap();
     group(&mut engine, 2);
     assert!(marked().contains("reached 2\nvotes 1\n"), "a vote must not be forgotten");
     group(&mut engine, 3);

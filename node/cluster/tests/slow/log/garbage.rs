@@ -5,12 +5,12 @@ use std::path::Path;
 
 use tempfile::TempDir;
 use tollgate_cluster::engine::sled::{OpenError, Owner, SledEngine};
-use tollgate_cluster::engine::{LogEngine, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey};
 
 use crate::log::bodies::{OWNER, Random, records, verify};
 
 const LAST: u64 = 400;
-/// The index of an entry that is stored in two parts.
+/// The index of an entry that is stored in two chunks.
 const LONG: u64 = 111;
 const BLOCK: usize = 4096;
 const FLIPS: u64 = 150;
@@ -24,7 +24,7 @@ fn log() -> TempDir {
         engine.append(&records(first, first + 19)).unwrap();
         engine.sync().unwrap();
     }
-    engine.put(Slot::Vote, b"me").unwrap();
+    engine.put(MetaKey::Vote, b"me").unwrap();
     engine.sync().unwrap();
     engine.sync().unwrap();
     drop(engine);
@@ -126,8 +126,8 @@ fn corruption_that_sled_misses_is_detected() {
     }
 }
 
-fn entry(index: u64, part: u16) -> Vec<u8> {
-    [b"e", index.to_be_bytes().as_slice(), &part.to_be_bytes()].concat()
+fn entry(index: u64, chunk: u16) -> Vec<u8> {
+    [b"e", index.to_be_bytes().as_slice(), &chunk.to_be_bytes()].concat()
 }
 
 fn lose(db: &sled::Db, key: &[u8]) {
@@ -239,7 +239,7 @@ fn assert_rejected_or_intact(directory: &Path, what: &str) -> u64 {
         Err(other) => panic!("{what}: {other}"),
         Ok(engine) => {
             assert_eq!(verify(&engine), Some((1, LAST)), "{what}");
-            assert_eq!(engine.read(Slot::Vote).unwrap().as_deref(), Some(&b"me"[..]), "{what}");
+            assert_eq!(engine.read(MetaKey::Vote).unwrap().as_deref(), Some(&b"me"[..]), "{what}");
             0
         }
     }

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::engine::sled::SledEngine;
-use tollgate_cluster::engine::{LogEngine, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey};
 
 use crate::log::bodies::{OWNER, Random, verify};
 use crate::log::child::{self, Mode, Purge, Store};
@@ -36,7 +36,7 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
                 .unwrap_or_else(|error| panic!("series {series}, kill {kill}, {report:?}: {error}"));
             let last = verify(&engine).map_or(0, |(_, last)| last);
             assert!(last >= report.acknowledged, "series {series}, kill {kill}: {last} is left, {report:?}");
-            let vote = engine.read(Slot::Vote).unwrap();
+            let vote = engine.read(MetaKey::Vote).unwrap();
             let vote = vote.map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()));
             assert!(vote >= report.voted, "series {series}, kill {kill}: vote {vote} is left, {report:?}");
             acknowledged += report.acknowledged.min(1);

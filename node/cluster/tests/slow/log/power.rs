@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::engine::sled::SledEngine;
-use tollgate_cluster::engine::{LogEngine, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey};
 
 use crate::log::bodies::{OWNER, Random, verify};
 use crate::log::child::{self, ChildReport, Mode, Purge, Running, Store};
@@ -121,7 +121,7 @@ fn await_ready(running: &Running) {
 fn recover(directory: &Path) -> Recovered {
     let engine = SledEngine::open(directory, OWNER).map_err(|error| error.to_string())?;
     let last = verify(&engine).map_or(0, |(_, last)| last);
-    let vote = engine.read(Slot::Vote).unwrap();
+    let vote = engine.read(MetaKey::Vote).unwrap();
     Ok((last, vote.map_or(0, |vote| u64::from_le_bytes(vote.try_into().unwrap()))))
 }
 

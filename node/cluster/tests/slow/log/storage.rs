@@ -8,7 +8,7 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::testing::{blank_ent, log_id};
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, Log, Writer};
-use tollgate_cluster::engine::{LogEngine, Record, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey, Record};
 use tollgate_cluster::raft::log_store::LogStore;
 use tollgate_cluster::raft::types::Types;
 use tollgate_cluster::state::Proposal;
@@ -141,7 +141,7 @@ async fn undecodable_entry_error_names_the_index() {
     }
     let mut engine = disk.open();
     engine.truncate_after(None).unwrap();
-    engine.put(Slot::Committed, &[0xff]).unwrap();
+    engine.put(MetaKey::Committed, &[0xff]).unwrap();
     let error = Opened::on(&disk).await.err().unwrap();
     assert!(error.to_string().starts_with("Committed: "), "{error}");
 }

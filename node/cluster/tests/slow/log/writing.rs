@@ -6,7 +6,7 @@ use std::sync::mpsc;
 
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, Log, SyncCallback, Writer};
-use tollgate_cluster::engine::{LogEngine, Slot};
+use tollgate_cluster::engine::{LogEngine, MetaKey};
 
 use crate::log::bodies::{record, records};
 
@@ -93,12 +93,12 @@ async fn purge_and_truncation_are_visible_immediately() {
 #[tokio::test]
 async fn unsynced_save_is_flushed_when_idle() {
     let (disk, log, mut writer) = memory();
-    log.save_unsynced(Slot::Committed, b"3".to_vec()).await.unwrap();
+    log.save_unsynced(MetaKey::Committed, b"3".to_vec()).await.unwrap();
     writer.run_batch();
     assert_eq!(disk.unsynced(), 1, "an unsynced save triggers no sync");
     writer.flush_idle();
     assert_eq!(disk.unsynced(), 0);
-    assert_eq!(log.read(Slot::Committed).unwrap().as_deref(), Some(&b"3"[..]));
+    assert_eq!(log.read(MetaKey::Committed).unwrap().as_deref(), Some(&b"3"[..]));
 }
 
 #[tokio::test]
@@ -107,10 +107,10 @@ async fn saving_a_vote_syncs_it_and_earlier_appends() {
     let (log, thread) = writer::start(disk.open()).unwrap();
     let (to, outcomes) = mpsc::channel();
     log.append(records(1, 2), report_to("before", &to)).await.unwrap();
-    log.save(Slot::Vote, b"you".to_vec()).await.unwrap();
+    log.save(MetaKey::Vote, b"you".to_vec()).await.unwrap();
     assert_eq!(outcomes.try_recv(), Ok(("before", true)), "the earlier append is durable too");
     disk.crash(0);
-    assert_eq!(disk.open().read(Slot::Vote).unwrap().as_deref(), Some(&b"you"[..]));
+    assert_eq!(disk.open().read(MetaKey::Vote).unwrap().as_deref(), Some(&b"you"[..]));
     drop(thread);
 }
 
@@ -133,7 +133,7 @@ async fn failed_sync_fails_pending_and_later_operations() {
         (refused.kind(), refused.to_string()),
         (io::ErrorKind::StorageFull, "the disk is full".to_owned())
     );
-    assert!(log.entries(1, 2).await.is_err() && log.save(Slot::Vote, Vec::new()).await.is_err());
+    assert!(log.entries(1, 2).await.is_err() && log.save(MetaKey::Vote, Vec::new()).await.is_err());
     assert!(log.failure().is_some());
     disk.crash(0);
     assert_eq!(disk.open().range().unwrap(), Some((1, 2)), "acknowledged entries survive");
@@ -147,8 +147,8 @@ async fn engine_panic_fails_the_log() {
         fn append(&mut self, _: &[tollgate_cluster::engine::Record]) -> io::Result<()> { panic!("on purpose") }
         fn truncate_after(&mut self, _: Option<u64>) -> io::Result<()> { Ok(()) }
         fn purge(&mut self, _: u64) -> io::Result<()> { Ok(()) }
-        fn put(&mut self, _: Slot, _: &[u8]) -> io::Result<()> { Ok(()) }
-        fn read(&self, _: Slot) -> io::Result<Option<Vec<u8>>> { Ok(None) }
+        fn put(&mut self, _: MetaKey, _: &[u8]) -> io::Result<()> { Ok(()) }
+        fn read(&self, _: MetaKey) -> io::Result<Option<Vec<u8>>> { Ok(None) }
         fn entries(&self, _: u64, _: u64) -> io::Result<Vec<tollgate_cluster::engine::Record>> { Ok(Vec::new()) }
         fn range(&self) -> io::Result<Option<(u64, u64)>> { Ok(None) }
         fn sync(&mut self) -> io::Result<()> { Ok(()) }
@@ -180,7 +180,7 @@ async fn full_queue_applies_backpressure() {
 async fn stopped_log_is_flushed_and_rejects_writes() {
     let disk = MemoryDisk::default();
     let (log, thread) = writer::start(disk.open()).unwrap();
-    log.save_unsynced(Slot::Committed, b"9".to_vec()).await.unwrap();
+    log.save_unsynced(MetaKey::Committed, b"9".to_vec()).await.unwrap();
     drop(thread);
     assert_eq!(disk.unsynced(), 0);
     let refused = log.append(records(1, 1), ignore_result()).await.unwrap_err();

@@ -46,7 +46,7 @@ struct Page<T> {
 
 /// The rows of all pages. `refreshed_at` is the oldest `data_refreshed_at` of any page: the time at which the provider
 /// last updated the report.
-struct Rows<T> {
+struct Fetched<T> {
     rows: Vec<T>,
     refreshed_at: Option<jiff::Timestamp>,
 }
@@ -123,8 +123,8 @@ impl<'a> Client<'a> {
         path: &str,
         parameters: &Parameters,
         cursor: &str,
-    ) -> Result<Rows<T>, String> {
-        let mut all = Rows { rows: Vec::new(), refreshed_at: None };
+    ) -> Result<Fetched<T>, String> {
+        let mut all = Fetched { rows: Vec::new(), refreshed_at: None };
         let mut seen = BTreeSet::new();
         let mut next = None::<String>;
         loop {

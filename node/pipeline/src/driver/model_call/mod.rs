@@ -4,8 +4,8 @@
 //! send several requests, for example with another API key. `attempts::run` decides what follows a failure, and acts
 //! through the [`Exchange`] methods of `ModelCall`.
 //!
-//! If a backend's rate limits are used up, the call waits in its capacity queue for a [`Turn`]. A call that has moved
-//! on to a fallback's queue *returns* to its *origin*, the earlier candidate, if it gets a turn there first.
+//! If a backend's rate limits are used up, the call waits in its capacity queue for a [`Clearance`]. A call that has
+//! moved on to a fallback's queue *returns* to its *origin*, the earlier candidate, if it gets a clearance there first.
 
 mod rate_limits;
 
@@ -24,7 +24,7 @@ use tollgate_telemetry::dropped_fields;
 
 use super::attempts::{self, Exchange};
 use super::model_request::ModelRequest;
-use super::{Admitted, State, take_turn, token_count};
+use super::{Admitted, State, take_clearance, token_count};
 use crate::billing::Admission;
 use crate::billing::meter::MeteredUsage;
 use crate::call::checked::Checked;
@@ -35,7 +35,7 @@ use crate::jobs::background::Poller;
 use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::Reason;
-use crate::state::capacity::Turn;
+use crate::state::capacity::Clearance;
 use crate::state::objects::scope::Involvement;
 use crate::steps::queue::{Entry, Origin};
 use crate::steps::relay::forwarding::Forwarding;
@@ -64,8 +64,8 @@ struct ModelCall<'a> {
     failed_addresses: Vec<u32>,
     /// The latest 429 that waiting can cure.
     throttled: Option<Throttled>,
-    /// The turn with which the call returns to an earlier candidate. It is boxed, because most calls have none.
-    returning: Option<Box<Turn>>,
+    /// The clearance with which the call returns to an earlier candidate. It is boxed, because most calls have none.
+    returning: Option<Box<Clearance>>,
 }
 
 impl Admitted {
@@ -167,7 +167,7 @@ impl Admitted {
 
         // `output.key` is the number of the API key that was used, or `None` if the response was translated from
         // another API. If it was translated, or if the provider stores no responses, the gateway stores this turn of
-        // the conversation itself. (That `turn` is unrelated to a queue's `Turn`.)
+        // the conversation itself.
         let rules =
             || admission.model_rules().unwrap_or_else(|| Arc::new(state.routed().model_rules(candidate)));
         let is_stateless = || rules().stores_responses == Some(false);
@@ -210,8 +210,8 @@ impl<'a> ModelCall<'a> {
     ) -> Result<(ModelRequest<'a>, Tracking), Refusal> {
         let Routed { plan, call, .. } = self.routed;
         let index = failover.index;
-        // If no budget pays for the attempt, dropping `turn` gives it back to its queue.
-        let mut turn = self.returning.take();
+        // If no budget pays for the attempt, dropping `clearance` gives it back to its queue.
+        let mut clearance = self.returning.take();
         admit::switch_candidate(self.admission, self.routed, index, token_count::count_input).await?;
         self.admission.max_cap = u64::MAX;
         self.fit_cap(index);
@@ -226,8 +226,8 @@ impl<'a> ModelCall<'a> {
                     .origin()
                     .map(|candidate| Origin { candidate, delay: self.delay_at(candidate) }),
             };
-            let entered = Box::pin(take_turn(entry, &mut turn, self.admission, self.context)).await;
-            self.returning = turn;
+            let entered = Box::pin(take_clearance(entry, &mut clearance, self.admission, self.context)).await;
+            self.returning = clearance;
             picker_headers = entered?;
         }
 
@@ -258,16 +258,17 @@ impl<'a> ModelCall<'a> {
         } else {
             None
         };
-        // `split` returns the parts of an embeddings request that has too many inputs for the backend, and otherwise
-        // `None`. A request that only counts tokens ignores that result, because it is sent in a way of its own.
+        // `split` returns the subrequests of an embeddings request that has too many inputs for the backend, and
+        // otherwise `None`. A request that only counts tokens ignores that result, because it is sent in a way of its
+        // own.
         let body = &attempt.call.body;
-        let split = || exchange::parts(self.endpoint, body, &request.target(&attempt));
+        let split = || exchange::subrequests(self.endpoint, body, &request.target(&attempt));
         let parsed_bytes = if self.endpoint == Endpoint::Embeddings { body.len() } else { 0 };
         let mut response =
             match attempt.call.memory.owner().run_sized(Effort::Parse, parsed_bytes, split).await {
                 _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
                 Ok(None) => request.send(&attempt).await?,
-                Ok(Some(parts)) => Box::pin(attempt.call_in_parts(&parts)).await?,
+                Ok(Some(bodies)) => Box::pin(attempt.call_in_subrequests(&bodies)).await?,
                 Err(error) => return Err(AttemptError::permanent(Refusal::Untranslatable(error))),
             };
 
@@ -334,7 +335,7 @@ impl Exchange for ModelCall<'_> {
             self.failed_addresses.push(*tracking.address.get_mut());
         }
         self.record_attempt();
-        // The attempt failed after the provider had reported usage, such as for some of its parts. That usage is
+        // The attempt failed after the provider had reported usage, such as for some of its subrequests. That usage is
         // settled now, which ends the reservation.
         if let Some(spent) = &error.spent {
             let counted =

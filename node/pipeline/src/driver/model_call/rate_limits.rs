@@ -2,7 +2,7 @@
 //!
 //! Before a request is sent, the output *cap* (`max_tokens`) that the gateway adds is lowered to fit the provider's
 //! token limit. Afterwards, the response's rate limit headers and any 429 are reported to the backend's capacity
-//! queues, which learn the limits from them. The call holds a *turn* in each of those queues.
+//! queues, which learn the limits from them. The call holds a *clearance* in each of those queues.
 
 use std::time::{Duration, Instant};
 
@@ -56,10 +56,10 @@ impl ModelCall<'_> {
     /// Passes a response's rate limit headers to the backend's capacity queues.
     pub(super) fn observe(&self, headers: &HeaderMap) {
         let plan = self.routed.plan;
-        for turn in &self.admission.turns {
+        for clearance in &self.admission.clearances {
             let upstream = plan.config.upstream(&plan.rule.candidates[self.admission.candidate]);
             let keys = upstream.and_then(|upstream| upstream.auth.keys.as_ref());
-            turn.observe(headers, keys.map_or(AccountCount::ONE, |keys| keys.count_accounts()));
+            clearance.observe(headers, keys.map_or(AccountCount::ONE, |keys| keys.count_accounts()));
         }
     }
 
@@ -78,8 +78,8 @@ impl ModelCall<'_> {
         }
 
         let mut may_wait = false;
-        for turn in &mut self.admission.turns {
-            may_wait |= turn.record_rate_limit(rate_limited);
+        for clearance in &mut self.admission.clearances {
+            may_wait |= clearance.record_rate_limit(rate_limited);
         }
         if may_wait && let RateLimited::Throttled(throttle) = rate_limited {
             error.cause = Cause::Throttled;

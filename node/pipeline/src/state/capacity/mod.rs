@@ -4,11 +4,11 @@
 //! A Capacity resource describes what a provider account or an InferencePool can take. It has one queue, or one per
 //! backend or model. A `Claim` says which Capacity covers a request, and in which class.
 
+mod clearance;
 mod headers;
 pub mod overview;
 pub mod reports;
 mod shared_queue;
-mod turn;
 
 use std::sync::Arc;
 
@@ -23,9 +23,9 @@ use tollgate_history::peer::QueueId;
 use tollgate_ratelimit::capacity::LimitId;
 use tollgate_routing::stable_hash;
 
+pub(crate) use clearance::Clearance;
 pub(crate) use headers::{PickerHeaders, requested_priority, stated_timeout};
 pub(crate) use shared_queue::{Decision, SharedQueue, Waiting, millis};
-pub(crate) use turn::Turn;
 
 /// Clients choose model names, so beyond this many queues, new models share one per backend.
 const MAX_QUEUES: usize = 4_096;
@@ -44,8 +44,8 @@ impl Destination<'_> {
     /// Identifies the provider's limit by a hash of the backend, the model and the tier.
     pub(crate) fn limit(self) -> LimitId {
         let backend = &self.candidate.backend.name;
-        let parts = [&*backend.namespace, &*backend.name, self.model, self.tier.unwrap_or_default()];
-        LimitId(stable_hash(parts.into_iter().flat_map(|part| part.bytes().chain([0]))).into())
+        let portions = [&*backend.namespace, &*backend.name, self.model, self.tier.unwrap_or_default()];
+        LimitId(stable_hash(portions.into_iter().flat_map(|portion| portion.bytes().chain([0]))).into())
     }
 }
 
@@ -104,14 +104,14 @@ fn queue_id(
     // Each region has its own pods for a pool, and all models of a pool saturate together.
     // So if its limits are learned instead of configured, a pool has one queue per region, for all models.
     let is_local = tollgate_crds::is_pool(backend) && capacity.settings.is_learned();
-    let parts: [&str; 5] = [
+    let portions: [&str; 5] = [
         &capacity.name,
         if per_backend { &backend.name.namespace } else { "" },
         if per_backend { &backend.name.name } else { "" },
         if per_model && !is_local { model } else { "" },
         if is_local { &member.node.member().region } else { "" },
     ];
-    let mut text = parts.join("\n");
+    let mut text = portions.join("\n");
     // If limits are learned, a service tier with separate limits gets its own queue. Configured limits cover all tiers.
     if let Some(tier) = tier
         && capacity.settings.is_learned()

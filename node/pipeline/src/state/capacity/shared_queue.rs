@@ -2,14 +2,13 @@
 //!
 //! A *Capacity* is a resource that describes a provider's limits. Requests wait in its queue until they fit.
 //!
-//! The `Queue` only decides, and this file carries out its decisions. A request that the queue admits gets a `Turn`.
-//! The limits hold across nodes because they are budgets in the quota state, which are paid in two ways.
+//! The `Queue` only decides, and this file carries out its decisions. A request that the queue admits gets a
+//! `Clearance`. The limits hold across nodes because they are budgets in the quota state, which are paid in two ways.
 //!
 //! A *meter* is a limit per minute, such as tokens. The queue admits requests first and pays afterwards, so that they
 //! do not wait for the leader. It pays with a *draw*: an amount that is leased from the meter's budget and spent.
 //!
-//! A *slot* is one unit of a concurrency limit. It is leased before a request is admitted, and held until its turn
-//! ends. To *draw* a slot is to lease one.
+//! A slot is leased before a request is admitted, and held until its clearance ends. To *draw* a slot is to lease one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,10 +25,10 @@ use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::capacity::{
     Dismissal, Draw, DrawResult, Event, Flow, Meter, Queue, Request, Settings, Source, Supply, Ticket,
 };
-use tollgate_ratelimit::wallet::{LocalBucket, Part, RefusalReason, Refused, Terms, WalletReservation};
+use tollgate_ratelimit::wallet::{LocalBucket, Portion, RefusalReason, Refused, Terms, WalletReservation};
 use tollgate_upstream::PoolGauge;
 
-use super::{QueueId, Queues, Turn};
+use super::{Clearance, QueueId, Queues};
 
 /// The interval at which a busy queue is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -38,11 +37,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// A queue that has learned a limit from the provider's responses is kept longer, so that the limit is not lost.
 const LEARNED_IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// The result of a lease when this node has no global wallet (the one that leases from the leader), or no bucket for
-/// the queue. The part and the budget ID are placeholders.
-const UNREACHABLE: Refused = Refused { part: 0, reason: RefusalReason::NoBucket { budget: BudgetId(0) } };
+/// the queue. The portion and the budget ID are placeholders.
+const UNREACHABLE: Refused = Refused { portion: 0, reason: RefusalReason::NoBucket { budget: BudgetId(0) } };
 
 /// How a wait ends.
-pub(crate) type Decision = Result<Turn, Dismissal>;
+pub(crate) type Decision = Result<Clearance, Dismissal>;
 
 /// A queue and its waiting requests.
 pub(crate) struct SharedQueue {
@@ -192,8 +191,8 @@ impl SharedQueue {
         }
     }
 
-    /// Carries out what the queue decides: admits and dismisses requests, and draws on the wallet. `slot` is a concurrency
-    /// slot that has just been leased.
+    /// Carries out what the queue decides: admits and dismisses requests, and draws on the wallet. `slot` is a
+    /// concurrency slot that has just been leased.
     fn poll(self: &Arc<Self>, mut state: MutexGuard<'_, State>, mut slot: Option<WalletReservation>) {
         let wallet = self.member.wallet.global();
         let latency_ms = wallet.map_or(0, |wallet| millis(wallet.latency()));
@@ -206,8 +205,8 @@ impl SharedQueue {
             for event in state.queue.poll(supply, clock::now()) {
                 match event {
                     Event::Admit(ticket, admission) => {
-                        let turn = Turn::new(Arc::clone(self), admission, slot.take());
-                        decided.push((state.waiting.remove(&ticket), Ok(turn)));
+                        let clearance = Clearance::new(Arc::clone(self), admission, slot.take());
+                        decided.push((state.waiting.remove(&ticket), Ok(clearance)));
                     }
                     Event::Dismiss(ticket, why) => {
                         decided.push((state.waiting.remove(&ticket), Err(why)));
@@ -227,7 +226,7 @@ impl SharedQueue {
                 && let Some(wallet) = wallet
             {
                 // The max wait is 0 ms, so this succeeds only if the node's lease already has a slot.
-                let lease = wallet.lease(Part { local_bucket: &local_bucket, amount: 1 }, 0);
+                let lease = wallet.lease(Portion { local_bucket: &local_bucket, amount: 1 }, 0);
                 slot = lease.now_or_never().and_then(Result::ok);
             }
             if slot.is_none() {
@@ -243,7 +242,7 @@ impl SharedQueue {
             self.became_busy.notify_one();
         }
 
-        // The lock is released first: a turn whose client is gone is dropped here, and dropping it takes the lock.
+        // The lock is released first: a clearance whose client is gone is dropped here, and dropping it takes the lock.
         drop(state);
         for (sender, decision) in decided {
             if let Some(sender) = sender {
@@ -295,7 +294,7 @@ impl SharedQueue {
         };
         let (wallet, local_bucket) =
             self.member.wallet.global().zip(local_bucket.as_ref()).ok_or(UNREACHABLE)?;
-        wallet.lease(Part { local_bucket, amount }, Draw::timeout_ms(latency_ms)).await
+        wallet.lease(Portion { local_bucket, amount }, Draw::timeout_ms(latency_ms)).await
     }
 
     /// The global wallet's bucket for `meter`, or for the concurrency slots if that is `None`.

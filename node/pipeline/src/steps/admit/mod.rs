@@ -108,12 +108,12 @@ pub(crate) async fn add_to_job(
     let estimate = reserve::estimate(routed, candidate).await?;
     // A batch needs no lease, so the wallet that is in use vouches for the configuration.
     revocation::check(routed, &estimate.account.buckets, &routed.gateway.member.wallet.current()).await?;
-    // A line reserves its longest response. `parts` has its cost in each budget, and `intent` its usage and price.
+    // A line reserves its longest response. `portions` has its cost in each budget, and `intent` its usage and price.
     let (length, cap) = estimate.longest();
     let requested = routed.call.model.name();
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
-    let parts = estimate.account.buckets.iter().zip(estimate.amounts(length)?);
-    cost.add_request(requested, &upstream, parts, &estimate.intent(length));
+    let portions = estimate.account.buckets.iter().zip(estimate.amounts(length)?);
+    cost.add_request(requested, &upstream, portions, &estimate.intent(length));
     Ok(cap)
 }
 
@@ -200,8 +200,8 @@ pub(crate) async fn scarce_budget(
     let estimate = reserve::estimate(routed, candidate).await?;
     // The second value is the cap of a full reservation, which does not matter here.
     let (longest, _) = estimate.longest();
-    let mut parts = estimate.account.buckets.iter().zip(estimate.amounts(longest)?);
-    let scarce = parts.position(|(bucket, amount)| {
+    let mut portions = estimate.account.buckets.iter().zip(estimate.amounts(longest)?);
+    let scarce = portions.position(|(bucket, amount)| {
         // The 0 says that this request is not among those that wait for the bucket.
         let available = || quota::available(&routed.gateway.member, bucket, 0);
         bill::limits_output(bucket) && !has_headroom(amount, available(), DeliveryMode::NonStreaming)

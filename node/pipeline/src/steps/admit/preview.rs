@@ -41,16 +41,16 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCo
         !bill::is_enforced(&bucket.budget)
             || amount.max(1) <= unspent.max(bucket.local_bucket.avail(member.wallet.now()))
     };
-    let parts = || buckets.iter().zip(amounts.iter().copied());
+    let portions = || buckets.iter().zip(amounts.iter().copied());
     // Of the budgets in one group of alternatives, only one has to pay.
     let has_alternative = |bucket: &RequestBucket| {
         let group = bucket.budget.alternative_group;
         group.is_some()
-            && parts()
+            && portions()
                 .any(|(other, amount)| other.budget.alternative_group == group && can_pay(other, amount))
     };
     let Some((bucket, amount)) =
-        parts().find(|&(bucket, amount)| !can_pay(bucket, amount) && !has_alternative(bucket))
+        portions().find(|&(bucket, amount)| !can_pay(bucket, amount) && !has_alternative(bucket))
     else {
         return Ok(());
     };

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tollgate_ratelimit::response::leased_ahead_tokens;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{ExpectedGrowth, Part};
+use tollgate_ratelimit::wallet::{ExpectedGrowth, Portion};
 
 use super::estimate::CostEstimate;
 use crate::call::plan::Routed;
@@ -80,6 +80,6 @@ fn grown_length(estimate: &CostEstimate<'_>, length: u64) -> u64 {
 fn expect(estimate: &CostEstimate<'_>, amounts: impl IntoIterator<Item = Amount>) -> ExpectedGrowth {
     let local_buckets = estimate.account.buckets.local_buckets().iter();
     ExpectedGrowth::new(
-        local_buckets.zip(amounts).map(|(local_bucket, amount)| Part { local_bucket, amount }),
+        local_buckets.zip(amounts).map(|(local_bucket, amount)| Portion { local_bucket, amount }),
     )
 }

@@ -21,7 +21,7 @@ use crate::refusal::guardrail::{Cause, Location};
 pub(super) struct Reading {
     /// The texts that later steps need, one after the other.
     joined: String,
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Vec<SpanPosition>,
     /// The findings of each span.
     pub(super) findings: Vec<Vec<Finding>>,
     /// The files whose text has yet to be extracted, each with the index of its span.
@@ -36,7 +36,7 @@ pub(super) struct Reading {
 }
 
 /// A span without its text.
-pub(super) struct Part {
+pub(super) struct SpanPosition {
     /// The text's position in [`Reading::joined`].
     range: Range<usize>,
     pub(super) kind: Kind,
@@ -59,7 +59,7 @@ impl Reading {
 
     /// The span with this index. Its text is empty unless a later step needs it. A document has its extracted text.
     pub(super) fn span(&self, index: usize) -> Span<'_> {
-        let Part { range, kind, origin, .. } = &self.parts[index];
+        let SpanPosition { range, kind, origin, .. } = &self.parts[index];
         Span::new(*kind, &self.joined[range.clone()], *origin)
     }
 
@@ -88,7 +88,7 @@ impl Reading {
             self.parts.last().and_then(|last| last.result).filter(|_| origin.is_in_result)
         };
         let range = self.append(text);
-        self.parts.push(Part { range, kind, origin, result });
+        self.parts.push(SpanPosition { range, kind, origin, result });
         self.findings.push(findings);
     }
 
@@ -100,7 +100,7 @@ impl Reading {
     /// The name under which the next span is stored, which helps to detect secrets. It is `TOKEN` for the span `abc` in
     /// both `{"TOKEN": "abc"}` and `{"name": "TOKEN", "value": "abc"}`.
     fn next_name(&self) -> Option<&str> {
-        let text = |part: &Part| &self.joined[part.range.clone()];
+        let text = |part: &SpanPosition| &self.joined[part.range.clone()];
         match &self.parts[..] {
             [.., key, name, last] if text(key) == "name" && text(last) == "value" => Some(text(name)),
             [.., last] if last.kind == Kind::Keyword => Some(text(last)),
@@ -177,7 +177,7 @@ impl Guard {
         reading: &mut Reading,
     ) -> Result<(), Refusal> {
         for (index, kind, cause) in std::mem::take(&mut reading.unread) {
-            let Part { origin, result, .. } = reading.parts[index];
+            let SpanPosition { origin, result, .. } = reading.parts[index];
             for (rule_index, rule) in self.rules_of(phase).filter(|(_, rule)| rule.reads(origin.role)) {
                 if !blocks_unread(rule, kind) {
                     self.note_unread(rule, phase, cause);
@@ -205,7 +205,7 @@ impl Guard {
             return;
         }
         let Reading { joined, parts, findings, .. } = reading;
-        let text = |part: &Part| repeats::Text {
+        let text = |part: &SpanPosition| repeats::Text {
             text: &joined[part.range.clone()],
             is_signed: part.origin.is_signed,
         };

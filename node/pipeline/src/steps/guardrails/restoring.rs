@@ -4,8 +4,8 @@
 //! *restore* is to put the value back. A value's *reach* says who may get it back: client and tools, or tools only.
 //!
 //! A provider may keep a conversation, so a model can repeat a placeholder whose value the current request lacks. Each
-//! node therefore stores the values that it has masked among its [kept](tollgate_history::kept) items, through a `Vault`.
-//! Those items are only in memory, other nodes can fetch them, and `tollgate pseudonymize` removes them.
+//! node therefore stores the values that it has masked among its [kept](tollgate_history::kept) items, through a
+//! `Vault`. Those items are only in memory, other nodes can fetch them, and `tollgate pseudonymize` removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::guardrails::Outcome;
 
 use super::Guard;
-use super::reading::{Part, Reading};
+use super::reading::{Reading, SpanPosition};
 use crate::refusal::Refusal;
 use crate::refusal::guardrail::{Cause, GuardrailRefusal, Location};
 
@@ -98,7 +98,8 @@ impl Guard {
             }
         }
 
-        let is_about_tools = |part: &Part| matches!(part.origin.role, Role::ToolCall | Role::ToolDefinition);
+        let is_about_tools =
+            |part: &SpanPosition| matches!(part.origin.role, Role::ToolCall | Role::ToolDefinition);
         if self.sends(phase, Form::ToolCall) && reading.parts.iter().any(is_about_tools) {
             let hidden = self.hidden_body(body, format, reading);
             let Tools { calls, definitions } = Tools::read(hidden.as_deref().unwrap_or(body));

@@ -1,15 +1,15 @@
-//! Queue: gets an attempt its turn at each Capacity that covers its backend. A request that has to wait releases its
-//! reservation first, so that it holds no budget.
+//! Queue: gets an attempt its clearance at each Capacity that covers its backend. A request that has to wait releases
+//! its reservation first, so that it holds no budget.
 //!
 //! A Capacity describes what a provider account or an InferencePool can take. A `Claim` names a Capacity that covers
-//! the request, and a `Turn` is that Capacity's permission to send. A request *spills* over if it goes to another
-//! backend instead of waiting. A *slot* is one unit of a concurrency limit, and a *flow* is the requests of one class
-//! and one owner, such as a team.
+//! the request, and a `Clearance` is that Capacity's permission to send. A request *spills* over if it goes to another
+//! backend instead of waiting. A *flow* is the requests of one class and one owner, such as a team.
 //!
-//! A request takes the turns of all its Capacities together. While it waits at one, it gives back those of the others.
+//! A request takes the clearances of all its Capacities together. While it waits at one, it gives back those of the
+//! others.
 //!
 //! A request that has spilled over, and has to wait after all, also waits at its *origin*, the backend that it came
-//! from. It goes to the backend that has a turn for it first.
+//! from. It goes to the backend that has a clearance for it first.
 
 mod wait;
 
@@ -33,15 +33,17 @@ use crate::call::kind::{Kind, Step};
 use crate::call::plan::Routed;
 use crate::call::response::ClientLink;
 use crate::refusal::Refusal;
-use crate::state::capacity::{Destination, PickerHeaders, SharedQueue, Turn, millis, requested_priority};
+use crate::state::capacity::{
+    Clearance, Destination, PickerHeaders, SharedQueue, millis, requested_priority,
+};
 use crate::state::limits::separate_tier;
 use wait::Waiter;
 
-/// A request that has waited for one turn keeps it this long while it waits for another. Without that, it would hardly
-/// ever get two turns at once from two busy Capacities.
+/// A request that has waited for one clearance keeps it this long while it waits for another. Without that, it would
+/// hardly ever get two clearances at once from two busy Capacities.
 const MAX_HOLD: Duration = Duration::from_secs(1);
 
-/// The attempt that needs a turn.
+/// The attempt that needs a clearance.
 #[derive(Clone, Copy)]
 pub(crate) struct Entry<'a> {
     pub(crate) routed: Routed<'a>,
@@ -71,7 +73,7 @@ struct Gate<'a> {
     queue: Arc<SharedQueue>,
     /// The load of the backend, if it is an InferencePool whose limit is learned.
     pool: Option<PoolGauge>,
-    turn: Option<Turn>,
+    clearance: Option<Clearance>,
     has_waited: bool,
 }
 
@@ -87,16 +89,16 @@ pub struct Preview {
 /// Returns when the attempt may be sent. Its reservation must then be renewed, because it may have been released.
 /// If the backend is an InferencePool, the result has the headers for its endpoint picker.
 ///
-/// If the request gets a turn at its origin first, it is refused with `Reason::Returned`, and `returning` gets that
-/// turn. The attempt at the origin passes it in again.
+/// If the request gets a clearance at its origin first, it is refused with `Reason::Returned`, and `returning` gets
+/// that clearance. The attempt at the origin passes it in again.
 pub(crate) async fn enter(
     entry: Entry<'_>,
-    returning: &mut Option<Box<Turn>>,
+    returning: &mut Option<Box<Clearance>>,
     admission: &mut Admission,
     context: &mut RequestContext,
 ) -> Result<Option<PickerHeaders>, Refusal> {
     let routed @ Routed { plan, call, .. } = entry.routed;
-    let turn_at_origin = returning.take();
+    let clearance_at_origin = returning.take();
     let candidate = &plan.rule.candidates[admission.candidate];
     let model = candidate.model(call.model.name());
     let destination = Destination { candidate, model: &model, tier: separate_tier(plan.terms) };
@@ -110,10 +112,10 @@ pub(crate) async fn enter(
     for cap in gates.iter().filter_map(|gate| fitting_cap(&gate.claim)) {
         admission.limit_cap(cap);
     }
-    if let Some(turn) = turn_at_origin
-        && let Some(gate) = gates.iter_mut().find(|gate| turn.is_of(&gate.queue))
+    if let Some(clearance) = clearance_at_origin
+        && let Some(gate) = gates.iter_mut().find(|gate| clearance.is_of(&gate.queue))
     {
-        gate.turn = Some(*turn);
+        gate.clearance = Some(*clearance);
         gate.has_waited = true;
         record_return(gate, context);
     }
@@ -121,19 +123,19 @@ pub(crate) async fn enter(
     let arrived_at = NodeTime(clock::now().0.saturating_sub(millis(context.started.elapsed())));
     let size = size(routed, admission);
     let mut waiter = Waiter { entry, destination, size, arrived_at, admission, context, returning };
-    take_turns(&mut waiter, &mut gates).await?;
+    take_clearances(&mut waiter, &mut gates).await?;
 
-    for Gate { claim: Claim { capacity, flow, .. }, turn, has_waited, .. } in gates {
+    for Gate { claim: Claim { capacity, flow, .. }, clearance, has_waited, .. } in gates {
         if !has_waited {
             telemetry::record(&capacity.name, &capacity.settings.class(&flow).name, Outcome::Admitted, None);
         }
-        admission.turns.extend(turn);
+        admission.clearances.extend(clearance);
     }
     Ok(picker)
 }
 
 /// Records the wait of a request that has returned to its origin. The wait is attributed to the origin's `gate`,
-/// because that gave the request its turn.
+/// because that gave the request its clearance.
 fn record_return(gate: &Gate<'_>, context: &mut RequestContext) {
     let Some(wait) = &mut context.capacity_wait else { return };
     let capacity = gate.claim.capacity;
@@ -143,7 +145,7 @@ fn record_return(gate: &Gate<'_>, context: &mut RequestContext) {
     telemetry::record(&wait.capacity, &wait.class, Outcome::Waited, Some((wait.limit, wait.duration())));
 }
 
-/// The gates of the candidate with this index, without turns.
+/// The gates of the candidate with this index, without clearances.
 fn open_gates<'a>(
     routed @ Routed { gateway, plan, call }: Routed<'a>,
     index: usize,
@@ -167,34 +169,34 @@ fn open_gates<'a>(
             _ => None,
         };
         let queue = gateway.queues.open(&claim, destination);
-        gates.push(Gate { claim, priority, objective, queue, pool, turn: None, has_waited: false });
+        gates.push(Gate { claim, priority, objective, queue, pool, clearance: None, has_waited: false });
     }
     Ok(gates)
 }
 
-/// Returns when every gate has a turn.
-async fn take_turns(waiter: &mut Waiter<'_>, gates: &mut [Gate<'_>]) -> Result<(), Refusal> {
-    // The gate whose turn the request has waited for.
+/// Returns when every gate has a clearance.
+async fn take_clearances(waiter: &mut Waiter<'_>, gates: &mut [Gate<'_>]) -> Result<(), Refusal> {
+    // The gate whose clearance the request has waited for.
     let mut earned = gates.iter().position(|gate| gate.has_waited);
-    while let Some(index) = gates.iter().position(|gate| gate.turn.is_none()) {
+    while let Some(index) = gates.iter().position(|gate| gate.clearance.is_none()) {
         let mut waiting = waiter.enqueue(&gates[index]);
         let decision = waiting.take_decision();
-        if let Some(Ok(turn)) = decision {
-            gates[index].turn = Some(turn);
+        if let Some(Ok(clearance)) = decision {
+            gates[index].clearance = Some(clearance);
             continue;
         }
 
-        // The request must wait at this gate, so it gives back the turns that it got without waiting. The turn that it
-        // last waited for is held for up to `MAX_HOLD`.
-        let mut held = earned.and_then(|earned: usize| gates[earned].turn.take());
+        // The request must wait at this gate, so it gives back the clearances that it got without waiting. The
+        // clearance that it last waited for is held for up to `MAX_HOLD`.
+        let mut held = earned.and_then(|earned: usize| gates[earned].clearance.take());
         for gate in &mut *gates {
-            gate.turn = None;
+            gate.clearance = None;
         }
-        let turn = Box::pin(waiter.wait(&gates[index], waiting, decision, &mut held)).await?;
+        let clearance = Box::pin(waiter.wait(&gates[index], waiting, decision, &mut held)).await?;
         if let Some(earned) = earned {
-            gates[earned].turn = held;
+            gates[earned].clearance = held;
         }
-        gates[index].turn = Some(turn);
+        gates[index].clearance = Some(clearance);
         gates[index].has_waited = true;
         earned = Some(index);
     }

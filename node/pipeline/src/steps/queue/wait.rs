@@ -1,8 +1,8 @@
 //! A request's wait in the queue of one Capacity: how long it may take, and how it ends.
 //!
-//! A Capacity describes a provider's limits. A `Gate` is one Capacity that the request must pass, and a `Turn` is its
-//! permission to send. Instead of waiting, a request may *spill* over to another backend. If it has to wait there too,
-//! it also waits at its *origin*, the backend that it came from, and goes to whichever has a turn first.
+//! A Capacity describes a provider's limits. A `Gate` is one Capacity that the request must pass, and a `Clearance` is
+//! its permission to send. Instead of waiting, a request may *spill* over to another backend. If it has to wait there
+//! too, it also waits at its *origin*, the backend that it came from, and goes to whichever has a clearance first.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::call::preference;
 use crate::call::response::Queueing;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::{NoCapacity, Reason};
-use crate::state::capacity::{Decision, Destination, Turn, Waiting, millis, stated_timeout};
+use crate::state::capacity::{Clearance, Decision, Destination, Waiting, millis, stated_timeout};
 
 /// A waiting request takes about this much memory besides its body.
 const MIN_REQUEST_BYTES: usize = 16 << 10;
@@ -38,8 +38,8 @@ pub(super) struct Waiter<'a> {
     pub(super) arrived_at: NodeTime,
     pub(super) admission: &'a mut Admission,
     pub(super) context: &'a mut RequestContext,
-    /// Gets the turn with which the request returns to its origin.
-    pub(super) returning: &'a mut Option<Box<Turn>>,
+    /// Gets the clearance with which the request returns to its origin.
+    pub(super) returning: &'a mut Option<Box<Clearance>>,
 }
 
 /// What ends a wait.
@@ -47,7 +47,7 @@ enum Ending {
     Decided(Decision),
     /// The backend has gone out of service, and another one is left.
     OutOfService,
-    TurnAtOrigin(Turn),
+    ClearanceAtOrigin(Clearance),
     /// The node is shutting down.
     Draining,
 }
@@ -62,7 +62,7 @@ impl Waiter<'_> {
         gate.queue.enqueue(gate.pool.clone(), request)
     }
 
-    /// Also puts the request into a queue of its origin: the first that has no turn at once, or else the last.
+    /// Also puts the request into a queue of its origin: the first that has no clearance at once, or else the last.
     fn enqueue_at_origin(&self) -> Option<Waiting> {
         let Origin { candidate: index, delay } = self.entry.origin?;
         let routed @ Routed { plan, call, .. } = self.entry.routed;
@@ -81,7 +81,7 @@ impl Waiter<'_> {
         for gate in others {
             let mut waiting = enqueue(gate);
             match waiting.take_decision() {
-                Some(Ok(_unused_turn)) => {}
+                Some(Ok(_unused_clearance)) => {}
                 Some(Err(_)) => return None,
                 None => return Some(waiting),
             }
@@ -114,15 +114,16 @@ impl Waiter<'_> {
         }
     }
 
-    /// Waits for the request's turn, until it is dismissed, spills over to another backend or the node drains. `known`
-    /// is the decision, if that was made at once. The turn of another gate, `held`, is given back after `MAX_HOLD`.
+    /// Waits for the request's clearance, until it is dismissed, spills over to another backend or the node drains.
+    /// `known` is the decision, if that was made at once. The clearance of another gate, `held`, is given back after
+    /// `MAX_HOLD`.
     pub(super) async fn wait(
         &mut self,
         gate: &Gate<'_>,
         mut waiting: Waiting,
         known: Option<Decision>,
-        held: &mut Option<Turn>,
-    ) -> Result<Turn, Refusal> {
+        held: &mut Option<Clearance>,
+    ) -> Result<Clearance, Refusal> {
         self.admission.release_reservation();
         let record = self.new_record(gate);
         // This records the request's `outcome` in the metrics when it is dropped.
@@ -149,7 +150,7 @@ impl Waiter<'_> {
                 tokio::select! {
                     biased;
                     ending = await_decision(self.entry, self.destination, &mut waiting, held) => ending,
-                    Some(turn) = await_turn(at_origin) => Ending::TurnAtOrigin(turn),
+                    Some(clearance) = await_clearance(at_origin) => Ending::ClearanceAtOrigin(clearance),
                 }
             };
             let ended = drain.unless_set(pin!(ending)).await.unwrap_or(Ending::Draining);
@@ -165,16 +166,16 @@ impl Waiter<'_> {
         }
 
         let reason = match ended {
-            Ending::Decided(Ok(turn)) => {
+            Ending::Decided(Ok(clearance)) => {
                 gauge.outcome = Outcome::Waited;
-                return Ok(turn);
+                return Ok(clearance);
             }
             Ending::Draining => {
                 gauge.outcome = Outcome::Refused;
                 return Err(Refusal::Draining);
             }
-            Ending::TurnAtOrigin(turn) => {
-                *self.returning = Some(Box::new(turn));
+            Ending::ClearanceAtOrigin(clearance) => {
+                *self.returning = Some(Box::new(clearance));
                 Reason::Returned
             }
             Ending::OutOfService => Reason::Spilled,
@@ -188,8 +189,8 @@ impl Waiter<'_> {
         Err(self.refusal(gate, limit, reason, delay))
     }
 
-    /// The refusal of a request that leaves a gate's queue without a turn. The client is told to retry once the queue
-    /// has cleared, and not before `delay` has passed.
+    /// The refusal of a request that leaves a gate's queue without a clearance. The client is told to retry once the
+    /// queue has cleared, and not before `delay` has passed.
     fn refusal(&self, gate: &Gate<'_>, limit: &'static str, reason: Reason, delay: Duration) -> Refusal {
         let clears_in_ms =
             status(&gate.queue, &gate.claim, gate.priority, self.destination.limit()).clears_in_ms;
@@ -240,7 +241,7 @@ impl Waiter<'_> {
 }
 
 /// Returns `None` if the request is not in a queue, or is dismissed from it.
-async fn await_turn(waiting: Option<Waiting>) -> Option<Turn> {
+async fn await_clearance(waiting: Option<Waiting>) -> Option<Clearance> {
     let mut waiting = waiting?;
     (&mut waiting.decision).await.ok()?.ok()
 }
@@ -250,7 +251,7 @@ async fn await_decision(
     entry: Entry<'_>,
     destination: Destination<'_>,
     waiting: &mut Waiting,
-    held: &mut Option<Turn>,
+    held: &mut Option<Clearance>,
 ) -> Ending {
     let since = Instant::now();
     loop {

@@ -1,7 +1,7 @@
 //! Passes a response through its call's Guardrails. A stream is checked event by event, the results of a batch line by
 //! line, and any other body as a whole, before its headers are sent.
 //!
-//! A *Guardrail* is a policy whose rules block, mask or flag text. A *part* is an event or a line.
+//! A *Guardrail* is a policy whose rules block, mask or flag text. A *piece* is an event or a line.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -51,8 +51,8 @@ pub(crate) struct ResponseGuard {
     memory: Permit,
 }
 
-/// A response that is passed on in parts.
-struct Parts {
+/// A response that is passed on in pieces.
+struct Pieces {
     /// `None` after its end.
     body: Option<ResponseBody>,
     /// The start of the body, which was read before this was created. `None` once it has been checked.
@@ -63,7 +63,7 @@ struct Parts {
     ready: VecDeque<Result<Bytes, ResponseAborted>>,
 }
 
-/// How a body is cut into the parts that are checked.
+/// How a body is cut into the pieces that are checked.
 enum Framing {
     Events(Box<Events>),
     /// JSON lines. The buffer has the start of the next line.
@@ -127,7 +127,7 @@ impl ResponseGuard {
         Ok(())
     }
 
-    /// Checks a success response: in parts if its headers show a stream, and otherwise as a whole.
+    /// Checks a success response: in pieces if its headers show a stream, and otherwise as a whole.
     async fn read(self, response: Response<ResponseBody>) -> Result<Response<ResponseBody>, Refusal> {
         if let Some(kind) = guardrails::opaque_kind(response.headers()) {
             self.guard.unreadable(Phase::Response, kind)?;
@@ -143,13 +143,13 @@ impl ResponseGuard {
         let has_lines = is_http && guardrails::content_type(&head.headers).contains("ndjson");
         let has_events = filter::is_event_stream(&head.headers);
         if is_http && (has_lines || has_events) {
-            // Each part is checked, but in an unknown API a value that is split across parts would be missed. The
+            // Each piece is checked, but in an unknown API a value that is split across pieces would be missed. The
             // response therefore also counts as unreadable, which a rule may block.
             self.guard.unreadable(Phase::Response, spans::Kind::Unreadable)?;
         }
 
         let body = if has_lines {
-            self.in_parts(body, Framing::Lines(BytesMut::new()), Bytes::new())
+            self.in_pieces(body, Framing::Lines(BytesMut::new()), Bytes::new())
         } else if has_events {
             let stream = if let Protocol::Model(stream) = self.protocol { Some(stream) } else { None };
             if let Some(content_type) = stream.map(ClientStream::content_type)
@@ -160,7 +160,7 @@ impl ResponseGuard {
             let filter = EventFilter::new(Arc::clone(&self.guard));
             let writer = stream.map(StreamWriter::new);
             let events = Box::new(Events { splitter: Splitter::new(), filter, writer });
-            self.in_parts(body, Framing::Events(events), Bytes::new())
+            self.in_pieces(body, Framing::Events(events), Bytes::new())
         } else {
             self.read_whole(body).await?
         };
@@ -168,7 +168,7 @@ impl ResponseGuard {
     }
 
     /// Collects a body and checks it. If it turns out to be a batch's results or a binary file, it is passed on in
-    /// parts.
+    /// pieces.
     async fn read_whole(mut self, mut body: ResponseBody) -> Result<ResponseBody, Refusal> {
         let mut whole = BytesMut::new();
         let mut has_line = false;
@@ -185,7 +185,7 @@ impl ResponseGuard {
 
             // A batch's result file is recognized by its first line.
             if ends_first_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole) {
-                return Ok(self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()));
+                return Ok(self.in_pieces(body, Framing::Lines(BytesMut::new()), whole.freeze()));
             }
             // A binary file is recognized by its signature. It cannot be checked, unless it is a document whose text
             // the rules read.
@@ -200,7 +200,7 @@ impl ResponseGuard {
                 if binary.is_none() {
                     return Err(Refusal::TooLarge { limit: MAX_BYTES });
                 }
-                return Ok(self.in_parts(body, Framing::Unchanged, whole.freeze()));
+                return Ok(self.in_pieces(body, Framing::Unchanged, whole.freeze()));
             }
         }
 
@@ -216,15 +216,15 @@ impl ResponseGuard {
         Ok(ResponseBody::from_bytes(new.unwrap_or(whole.freeze())))
     }
 
-    /// Returns a body that checks each part as it arrives. `start` is what has been read of `body` already.
-    fn in_parts(self, body: ResponseBody, framing: Framing, start: Bytes) -> ResponseBody {
-        let parts =
-            Parts { body: Some(body), start: Some(start), owner: self, framing, ready: VecDeque::new() };
-        let next = |mut parts: Parts| async move {
-            let chunk = parts.next_checked().await?;
-            Some((chunk, parts))
+    /// Returns a body that checks each piece as it arrives. `start` is what has been read of `body` already.
+    fn in_pieces(self, body: ResponseBody, framing: Framing, start: Bytes) -> ResponseBody {
+        let pieces =
+            Pieces { body: Some(body), start: Some(start), owner: self, framing, ready: VecDeque::new() };
+        let next = |mut pieces: Pieces| async move {
+            let chunk = pieces.next_checked().await?;
+            Some((chunk, pieces))
         };
-        ResponseBody::Guarded(stream::unfold(parts, next).fuse().boxed())
+        ResponseBody::Guarded(stream::unfold(pieces, next).fuse().boxed())
     }
 
     /// Returns an error message to replace one refused MCP message or batch result, so that the rest of the response
@@ -269,7 +269,7 @@ impl Drop for ResponseGuard {
     }
 }
 
-impl Parts {
+impl Pieces {
     /// Reads the body until a checked chunk is ready. Returns `None` at the end.
     async fn next_checked(&mut self) -> Option<Result<Bytes, ResponseAborted>> {
         loop {

@@ -33,7 +33,7 @@ use hyper::body::{Body, Frame, SizeHint};
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::{ClientStream, Mode};
 use tollgate_cluster::wallet::PendingWrite;
-use tollgate_runtime::compute::{Effort, Turn};
+use tollgate_runtime::compute::{ComputePermit, Effort};
 use tollgate_telemetry::context::EndReason;
 use tollgate_upstream::response::UpstreamResponse;
 
@@ -79,7 +79,7 @@ pub struct ModelStream {
     /// How much of the response has been read.
     read_bytes: usize,
     /// The wait for a compute thread, on which a large body is parsed at its end. The last chunks wait for that too.
-    unparsed: Option<BoxFuture<'static, Turn>>,
+    unparsed: Option<BoxFuture<'static, ComputePermit>>,
     state: State,
     timeouts: Timeouts,
     keep_alive: Option<KeepAlive>,
@@ -166,7 +166,7 @@ impl ModelStream {
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         loop {
             if let Some(wait) = &mut self.unparsed {
-                let _turn = ready!(wait.as_mut().poll(cx));
+                let _permit = ready!(wait.as_mut().poll(cx));
                 self.unparsed = None;
                 self.finish();
                 // The task has run on a compute thread for this turn. Yield, so that it returns to its worker.
@@ -275,7 +275,7 @@ impl ModelStream {
         if response.processor.mode() == Mode::Stream || Effort::Parse.is_quick(self.read_bytes) {
             self.finish();
         } else {
-            self.unparsed = Some(Box::pin(response.owner.turn(Effort::Parse, self.read_bytes)));
+            self.unparsed = Some(Box::pin(response.owner.permit(Effort::Parse, self.read_bytes)));
         }
     }
 

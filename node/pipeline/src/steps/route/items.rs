@@ -1,9 +1,9 @@
 //! Expands a Responses API request into one that contains its whole conversation, so that budgets, Guardrails and any
 //! backend see all of it.
 //!
-//! A request can refer to *items* (elements of earlier outputs) by ID, and to an earlier *turn* (a request with its
-//! response) by `previous_response_id`. Nodes keep both in memory (see [`tollgate_history::kept`]). A turn is kept as two
-//! *parts*, its input and its output. The request may also contain summaries that the gateway wrote.
+//! A request can refer to *items* (elements of earlier outputs) by ID, and to an earlier turn by
+//! `previous_response_id`. Nodes keep both in memory (see [`tollgate_history::kept`]). A turn is kept as two *halves*,
+//! its input and its output. The request may also contain summaries that the gateway wrote.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,14 +48,14 @@ pub(crate) async fn expand(
             body = items::expand(&body, |id| found.get(id).map(|item| item.json.clone()));
         }
         if let Some(id) = &previous {
-            earlier = lookup.parts(id).await?;
+            earlier = lookup.halves(id).await?;
         }
     }
 
     // Remember this turn without the earlier ones, so that it can be kept once it has a response.
     if call.kind == Kind::Model(Endpoint::Responses) {
         let conversation_bytes =
-            body.len() + earlier.iter().map(|part| part.bytes() + ENTRY_BYTES).sum::<usize>();
+            body.len() + earlier.iter().map(|half| half.bytes() + ENTRY_BYTES).sum::<usize>();
         let owner = scope.owner_with(plan.rule.objects.sharing);
         let kept = &gateway.history.kept;
         let policy = kept.policy();
@@ -77,7 +77,7 @@ pub(crate) async fn expand(
         let wrong_type =
             || Refusal::Malformed(Malformed::at("input", "`input` must be a string or an array"));
         let input = turns::input(&body).ok_or_else(wrong_type)?;
-        body = turns::with_input(&body, earlier.iter().map(|part| &part.json).chain([&input]));
+        body = turns::with_input(&body, earlier.iter().map(|half| &half.json).chain([&input]));
     }
     let body = summary::expand(&body).unwrap_or(body);
     // If `body` is still the same buffer, nothing was expanded.
@@ -118,33 +118,33 @@ impl Lookup<'_> {
                     ),
                 }
             }
-            // A part is an array of items, and cannot stand for one.
+            // A half is an array of items, and cannot stand for one.
             let item =
-                found.get(id).filter(|_| !kept::is_part(id)).ok_or_else(|| Refusal::unknown_item(id))?;
+                found.get(id).filter(|_| !kept::is_half(id)).ok_or_else(|| Refusal::unknown_item(id))?;
             self.add(item, item.json.len())?;
         }
         Ok(found)
     }
 
-    /// The parts of the conversation that ends with the turn `last`, oldest first.
-    async fn parts(&mut self, last: &str) -> Result<Vec<Entry>, Refusal> {
-        let mut parts = Vec::new();
+    /// The halves of the conversation that ends with the turn `last`, oldest first.
+    async fn halves(&mut self, last: &str) -> Result<Vec<Entry>, Refusal> {
+        let mut halves = Vec::new();
         let mut fetched = BTreeMap::new();
         let mut next = Some(last.to_owned());
         while let Some(id) = next.take() {
-            let local = self.gateway.history.kept.get(&self.owners, &id).map(|part| part.entry);
+            let local = self.gateway.history.kept.get(&self.owners, &id).map(|half| half.entry);
             if local.is_none() && !fetched.contains_key(&id) {
-                fetched = kept_peers::fetch_parts(&self.gateway.history, &self.owners, &id).await;
+                fetched = kept_peers::fetch_halves(&self.gateway.history, &self.owners, &id).await;
             }
-            let part = local.or_else(|| fetched.remove(&id));
-            let part = part.ok_or_else(|| Refusal::unknown_object(last, Some(turns::PREVIOUS)))?;
-            // Empty parts count too, so that the limit also bounds their number.
-            self.add(&part, part.json.len().max(ENTRY_BYTES))?;
-            next.clone_from(&part.previous);
-            parts.push(part);
+            let half = local.or_else(|| fetched.remove(&id));
+            let half = half.ok_or_else(|| Refusal::unknown_object(last, Some(turns::PREVIOUS)))?;
+            // Empty halves count too, so that the limit also bounds their number.
+            self.add(&half, half.json.len().max(ENTRY_BYTES))?;
+            next.clone_from(&half.previous);
+            halves.push(half);
         }
-        parts.reverse();
-        Ok(parts)
+        halves.reverse();
+        Ok(halves)
     }
 
     /// Adds an entry that counts as `bytes` to the request, and fails if that exceeds the body limit.

@@ -12,7 +12,7 @@ use crate::steps::retry::{Cause, Remedy};
 /// A failed attempt.
 pub(crate) struct AttemptError {
     pub(crate) refusal: Refusal,
-    /// The usage to charge despite the failure, if some parts of a split batch succeeded.
+    /// The usage to charge despite the failure, if some subrequests of a split batch succeeded.
     pub(crate) spent: Option<Box<Usage>>,
     pub(crate) progress: AttemptProgress,
     /// What the failure is attributed to, which decides whether and where the call is retried.
@@ -68,7 +68,7 @@ impl AttemptError {
 
     /// Turns the failure of one request of a split batch into that of the whole attempt. That request has already tried
     /// the other keys and the remedies, so they are not offered again.
-    pub(crate) fn of_part(self) -> Self {
+    pub(crate) fn of_subrequest(self) -> Self {
         Self {
             cause: if self.cause == Cause::Key { Cause::Backend } else { self.cause },
             remedy: None,

@@ -37,7 +37,7 @@ pub(crate) struct Failover<'a> {
     /// A primary that was avoided for its health, unless a primary has been tried since.
     avoided_primary: Option<usize>,
     /// Whether this is one of several requests within an attempt, which cannot go to another backend on its own.
-    is_part: bool,
+    is_subrequest: bool,
     pauses: Pauses,
     /// The number of failures so far.
     failures: usize,
@@ -60,7 +60,7 @@ impl<'a> Failover<'a> {
             retries: Retries::default(),
             fallbacks,
             avoided_primary,
-            is_part: false,
+            is_subrequest: false,
             pauses: Pauses::new(routed.plan.rule.retry_policy.back_off),
             failures: 0,
         }
@@ -78,11 +78,11 @@ impl<'a> Failover<'a> {
     }
 
     /// The state for one of several requests within the current attempt.
-    pub(crate) fn for_part(&self) -> Self {
+    pub(crate) fn for_subrequest(&self) -> Self {
         Self {
             tried: self.tried.clone(),
             fallbacks: self.fallbacks.clone(),
-            is_part: true,
+            is_subrequest: true,
             pauses: Pauses::default(),
             ..*self
         }
@@ -95,7 +95,7 @@ impl<'a> Failover<'a> {
         if self.role() == Role::Primary {
             self.avoided_primary = None;
         }
-        let may_retry = !self.is_part && !error.is_past_deadline();
+        let may_retry = !self.is_subrequest && !error.is_past_deadline();
         let cause = self.heed_retry_after(self.cause_of(error), error);
         let untried = self.choose(&self.tried);
         // An *impaired* backend is slow or cuts its streams. Retrying after a transient error is more promising, so

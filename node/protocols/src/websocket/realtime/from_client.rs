@@ -1,7 +1,7 @@
 //! Checks each event from the client of a Realtime session, and reserves budget for those that lead to a response.
 //!
-//! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
-//! start by itself when speech ends. `EventPass` is the proof that an event was authorized.
+//! The *standby* is a reservation for the response that the provider may start by itself when speech ends. `EventPass`
+//! is the proof that an event was authorized.
 
 use bytes::Bytes;
 use http::StatusCode;

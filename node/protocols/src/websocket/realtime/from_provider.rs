@@ -1,7 +1,6 @@
 //! Meters the provider's events in a Realtime session, and settles each response when it ends.
 //!
-//! A *turn* is one response with its reservation. The *standby* is a reservation for the response that the provider may
-//! start by itself when speech ends.
+//! The *standby* is a reservation for the response that the provider may start by itself when speech ends.
 
 use bytes::Bytes;
 use serde_json::Value;

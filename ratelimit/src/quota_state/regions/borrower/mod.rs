@@ -7,8 +7,6 @@
 //! - It is *partitioned* once a report has been unconfirmed for `PARTITIONED_AFTER_MS`. It is *disconnected* after the
 //!   longer `DISCONNECTED_AFTER_MS` without a confirmation, and then refills rolling buckets on its own.
 //! - A bucket's `supply.total` is all that the group has borrowed or refilled, less what it has returned.
-//!
-//! `slot` is the index of a bucket. `rules` is set once the cluster has data format 4.
 
 mod notices;
 mod refuse;
@@ -29,7 +27,7 @@ use crate::quota_state::{Budget, QuotaState};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
-use crate::window::rolling::BucketPart;
+use crate::window::rolling::SubBucket;
 
 /// The interval between reports if there are changes, none of them urgent.
 /// Larger: the global quota state decides on older figures. Smaller: both logs grow faster.
@@ -265,7 +263,7 @@ impl QuotaState {
             return;
         };
         let Some(progress) = self.accounts[bucket_index].progress_mut() else { return };
-        let fresh = rolling.refill_for(BucketPart { limit, capacity }, progress, self.now, headroom);
+        let fresh = rolling.refill_for(SubBucket { limit, capacity }, progress, self.now, headroom);
         self.accounts.add_supply(bucket_index, fresh);
         self.report_refilled(bucket_index, fresh);
     }

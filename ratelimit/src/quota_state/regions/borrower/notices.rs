@@ -4,9 +4,6 @@
 //! borrowed, and its *unlent* amount is the part that no node has leased. Its *availability* is the global quota
 //! state's last estimate of how much more the group could get. The group *claims* an advance by reporting that it
 //! took it.
-//!
-//! `slot` is the index of a bucket. `rules` is set once the cluster has data format 4. Until then, notices must have
-//! the effect that they have in older releases.
 
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@
 //!
 //! The *global* quota state is the leader's. Its `Availability` says how much more it could lend to this group: `soon`
 //! on request or through a recall, and `at_best` if all other holders returned everything. `silent` is the amount that
-//! unresponsive holders have. A `slot` is the index of a bucket.
+//! unresponsive holders have.
 
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::BucketIndex;
@@ -95,7 +95,8 @@ impl QuotaState {
         let rule = self.accounts.rule_of(bucket_index);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
-                // When `missing` will have been refilled, counting from now. `RefillProgress` is the refill's starting point.
+                // When `missing` will have been refilled, counting from now. `RefillProgress` is the refill's starting
+                // point.
                 rolling.available_at(rule.limit, &RefillProgress { upto: now, remainder: 0 }, now, missing)
             }
             Window::Fixed(_) | Window::Lifetime => bucket.window.end,

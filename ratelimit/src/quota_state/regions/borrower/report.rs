@@ -2,7 +2,7 @@
 //! becomes part of the group's state before it is sent, so a new leader sends the same report.
 //!
 //! A *delta* is the change to one bucket since the last report. A bucket's first delta *claims* the advance that the
-//! group took, which turns it into a lease. A *row* is a usage total for the ledger. `slot` is the index of a bucket.
+//! group took, which turns it into a lease.
 //!
 //! A group asks for more in three cases: its nodes' requests are waiting (a *need*), a bucket in use runs low (a
 //! *restock*), or an unused bucket lacks part of its advance (a *top-up*).

@@ -1,8 +1,6 @@
 //! Computes a regional group's advance on a budget: the amount that the group may spend from each bucket without asking
 //! the leader, and the rate at which it may refill a rolling bucket while it is disconnected. The module `advances`
 //! announces the result.
-//!
-//! `id` is a group's session. `rules` holds the cluster's regional settings, and is `None` before data format 4.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,7 +15,7 @@
 //! ```
 //!
 //! Each report leads to `lower_withheld` (if the group has no claims left to report) and then to `renew_group`. A
-//! changed budget leads to `broadcast_terms`. Throughout, `id` identifies a group and `slot` is the index of a bucket.
+//! changed budget leads to `broadcast_terms`.
 
 use std::collections::BTreeSet;
 

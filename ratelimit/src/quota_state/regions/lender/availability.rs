@@ -1,8 +1,7 @@
 //! Estimates how much more of a bucket a regional group could get. The leader sends the estimate with every grant.
 //!
 //! A holder is *silent* if it has stopped responding, and otherwise *active*. A group's *idle* amount is what it holds
-//! and has not leased to a node. A lease's *outstanding* amount is what its holder has not spent or returned yet.
-//! `slot` is the index of a bucket, and `requester` and `lease_slot` are indexes of leases.
+//! and has not leased to a node.
 
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{LeaseIndex, Recall};

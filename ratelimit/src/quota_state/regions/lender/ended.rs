@@ -7,7 +7,7 @@
 //! - Each node's journal has the rows that the group had not received. The voter lists each node session's last applied
 //!   batch of rows, so that a node can tell whether the group received the batch that it had in flight.
 //!
-//! Both sources send their rows in numbered *parts*, so that each part is applied once. Budgets are not affected: a
+//! Both sources send their rows in numbered *chunks*, so that each chunk is applied once. Budgets are not affected: a
 //! lost group's leases count as spent, because no log proves otherwise.
 
 use std::collections::BTreeMap;
@@ -32,8 +32,8 @@ pub struct EndedGroup {
     pub listed_by: Option<NodeId>,
     /// The sequence number of each session's last batch. Empty if unknown.
     pub sessions: BTreeMap<SessionId, u64>,
-    /// The number of parts that were applied, by source: a session's journal, or `None` for the group's log.
-    parts: BTreeMap<Option<SessionId>, u32>,
+    /// The number of chunks that were applied, by source: a session's journal, or `None` for the group's log.
+    chunks: BTreeMap<Option<SessionId>, u32>,
 }
 
 impl Lender {
@@ -84,26 +84,26 @@ impl QuotaState {
         Ok(())
     }
 
-    /// Records the next part of a source's rows. A part that was already applied is ignored. `source` is a session's
-    /// journal, or `None` for the group's log. Its rows arrive in parts that are numbered from 0.
+    /// Records the next part of a source's rows. A chunk that was already applied is ignored. `source` is a session's
+    /// journal, or `None` for the group's log. Its rows arrive in chunks that are numbered from 0.
     pub(in crate::quota_state::regions) fn recover_rows(
         &mut self,
         group: SessionId,
-        (source, part): (Option<SessionId>, u32),
+        (source, chunk): (Option<SessionId>, u32),
         rows: &[(RowKey, Row)],
     ) -> Result<(), Rejected> {
         let lender = self.role.as_lender_mut().ok_or(Rejected::UnknownSession)?;
         let ended = lender.ended_groups.get_mut(&group).ok_or(Rejected::UnknownSession)?;
-        let applied = ended.parts.get(&source).copied().unwrap_or(0);
-        let has_too_many_sources = applied == 0 && ended.parts.len() > MAX_SESSIONS;
-        if part > applied || rows.len() > MAX_BATCH_ROWS || has_too_many_sources {
+        let applied = ended.chunks.get(&source).copied().unwrap_or(0);
+        let has_too_many_sources = applied == 0 && ended.chunks.len() > MAX_SESSIONS;
+        if chunk > applied || rows.len() > MAX_BATCH_ROWS || has_too_many_sources {
             return Err(Rejected::invalid(
                 "part",
                 format!("part {applied}, with at most {MAX_BATCH_ROWS} rows"),
             ));
         }
-        if part == applied {
-            ended.parts.insert(source, applied.saturating_add(1));
+        if chunk == applied {
+            ended.chunks.insert(source, applied.saturating_add(1));
             for (key, row) in rows {
                 self.record_row(key, row);
             }

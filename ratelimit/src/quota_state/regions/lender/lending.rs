@@ -5,9 +5,6 @@
 //! A group asks either for a *need*, which its requests are already waiting for, or to *restock* before any request has
 //! to wait. A need may take all that is free. Restocking stops at an equal part for each holder. A group's *idle*
 //! amount is what it holds and has not leased to a node.
-//!
-//! `id` is a group's session, `lease` is the index of a lease, and `slot` is the index of a bucket. `rules` is `None`
-//! before data format 4.
 
 use serde::{Deserialize, Serialize};
 

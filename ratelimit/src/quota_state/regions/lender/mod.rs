@@ -6,7 +6,7 @@
 //! may use its advances. It *claims* an advance by reporting that it took it. Until then, the advance is *withheld*
 //! from other holders. A budget's *terms* are its definition and the group's advance on it.
 //!
-//! A group is identified by a session, here called `id`. `slot` is the index of a bucket.
+//! A group is identified by a session, here called `id`.
 
 mod advance_size;
 mod advances;

@@ -4,7 +4,7 @@
 //! reported yet. Both are recalled with a *notice*, a message to the group. Its [`Urgency`] says why the amount is
 //! wanted, and the group decides from that how much to return.
 //!
-//! `id` is a group's session, and `slot` is the index of a bucket. A group is *active* unless it has stopped reporting.
+//! A group is *active* unless it has stopped reporting.
 
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{BucketIndex, Recall};

@@ -4,9 +4,6 @@
 //! file books the amounts, and `lending` serves the requests. A bucket's first delta *claims* the group's advance,
 //! which turns it into a lease. *Overrun* is spend beyond a lease, and is *covered* as far as the bucket can pay for
 //! it.
-//!
-//! `id` is a group's session, `lease` is the index of a lease, and `slot` is the index of a bucket. `rules` is set once
-//! the cluster has data format 4. Until then, a report must have the effect that it has in older releases.
 
 use std::collections::BTreeSet;
 

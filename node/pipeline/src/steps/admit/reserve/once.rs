@@ -44,7 +44,7 @@ impl PendingReservation<'_> {
             let buckets = &self.estimate.account.buckets;
             let timeout = until.min(self.attempts.final_deadline()).saturating_duration_since(Instant::now());
             let requested = (buckets.local_buckets(), &amounts[..]);
-            let Refused { part: index, reason } =
+            let Refused { portion: index, reason } =
                 match buckets.wallet().reserve(requested, &intent, timeout).await {
                     Ok(reservation) => {
                         revocation::check(self.routed, buckets, buckets.wallet()).await?;
@@ -66,8 +66,8 @@ impl PendingReservation<'_> {
                 // Try again without the budget that refused.
                 self.estimate.account = Arc::new(self.estimate.account.without(index));
             } else {
-                let refused = self.refusal_to_report(Refused { part: index, reason }, &amounts);
-                let amount = amounts.get(refused.part).copied().unwrap_or_default();
+                let refused = self.refusal_to_report(Refused { portion: index, reason }, &amounts);
+                let amount = amounts.get(refused.portion).copied().unwrap_or_default();
                 return Ok(self.denial(refused, amount));
             }
         }
@@ -88,18 +88,21 @@ impl PendingReservation<'_> {
                 && !matches!(budget.budget.window, Window::Rolling(_))
         };
         if !matches!(refused.reason, RefusalReason::Exhausted { .. })
-            || buckets.get(refused.part).is_none_or(is_hard_limit)
+            || buckets.get(refused.portion).is_none_or(is_hard_limit)
         {
             return refused;
         }
         let is_spent = |(bucket, amount): (&RequestBucket, &Amount)| {
             is_hard_limit(bucket) && buckets.budget_status(member, bucket).left() < *amount
         };
-        let Some(part) = buckets.iter().zip(amounts).position(is_spent) else { return refused };
-        let until_ms = quota::remaining_uncached(member, &buckets[part]).until_ms.unwrap_or(u64::MAX);
+        let Some(portion) = buckets.iter().zip(amounts).position(is_spent) else { return refused };
+        let until_ms = quota::remaining_uncached(member, &buckets[portion]).until_ms.unwrap_or(u64::MAX);
         Refused {
-            part,
-            reason: RefusalReason::Exhausted { budget: buckets[part].local_bucket.name().budget, until_ms },
+            portion,
+            reason: RefusalReason::Exhausted {
+                budget: buckets[portion].local_bucket.name().budget,
+                until_ms,
+            },
         }
     }
 
@@ -113,7 +116,11 @@ impl PendingReservation<'_> {
     }
 
     /// Translates the wallet's refusal of `amount`.
-    fn denial(&self, Refused { part: index, reason: refusal_reason }: Refused, amount: Amount) -> Reserved {
+    fn denial(
+        &self,
+        Refused { portion: index, reason: refusal_reason }: Refused,
+        amount: Amount,
+    ) -> Reserved {
         // A refusal whose index names no budget concerns the wallet itself.
         let Some(bucket @ RequestBucket { budget, .. }) = self.estimate.account.buckets.get(index) else {
             let is_backlog = refusal_reason == RefusalReason::Backlog;

@@ -1,5 +1,6 @@
-//! A *turn* is the provider capacity that a queue has granted to one attempt. The queue counts an estimate when it
-//! grants the turn. When the attempt ends, the turn tells the queue how, so that it can correct that estimate.
+//! A *clearance* is the provider capacity that a queue has granted to one attempt. The queue counts an estimate when it
+//! grants the clearance. When the attempt ends, the clearance tells the queue how, so that it can correct that
+//! estimate.
 
 use std::sync::Arc;
 
@@ -14,18 +15,18 @@ use crate::state::limits::{RateLimited, stated};
 
 /// One queue's permission to send an attempt to the provider. Dropping it tells the queue how the attempt ended, and
 /// releases the concurrency slot.
-pub(crate) struct Turn {
+pub(crate) struct Clearance {
     queue: Arc<SharedQueue>,
     /// What the queue has counted for this attempt. It is `None` only during the drop.
     admission: Option<Admission>,
     slot: Option<WalletReservation>,
-    /// The outcome that the queue is told if the turn is dropped now.
+    /// The outcome that the queue is told if the clearance is dropped now.
     pub(crate) ending: Ending,
     /// The meaning of the provider's 429, if the attempt got one.
     rate_limited: Option<RateLimited>,
 }
 
-impl Turn {
+impl Clearance {
     pub(super) const fn new(
         queue: Arc<SharedQueue>,
         admission: Admission,
@@ -66,7 +67,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Clearance {
     fn drop(&mut self) {
         // The concurrency slot is released first, so that it is free when the queue admits the next request.
         self.slot = None;

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::{
-    Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, ResponseStats, Target, join, parts,
+    Additions, ApiSupport, Project, ResponseContext, ResponseProcessor, ResponseStats, Target, join,
+    subrequests,
 };
 use crate::canonical::Usage;
 use crate::edit::BodyEdits;
@@ -31,9 +32,9 @@ fn split_input((schema, model): (Schema, &str), input: &Value) -> Result<Option<
         gathers: false,
     };
     let body = Bytes::from(json!({"model": "m", "input": input, "user": "u"}).to_string());
-    let parts = parts(Endpoint::Embeddings, &body, &target)?;
-    let read = |part: Bytes| -> Value { serde_json::from_slice(&part).unwrap() };
-    Ok(parts.map(|parts| parts.into_iter().map(read).collect()))
+    let subrequests = subrequests(Endpoint::Embeddings, &body, &target)?;
+    let read = |subrequest: Bytes| -> Value { serde_json::from_slice(&subrequest).unwrap() };
+    Ok(subrequests.map(|subrequests| subrequests.into_iter().map(read).collect()))
 }
 
 #[test]
@@ -42,7 +43,7 @@ fn batches_are_split_at_provider_limits() {
     let old = (GcpVertexAi, "text-embedding-005");
     #[rustfmt::skip]
     let cases = [
-        // target                                 input                     texts of each part      why
+        // target                                 input                     texts of each subrequest      why
         ((AwsBedrock, "amazon.titan-embed-text"), texts(3, 9),              &[1, 1, 1][..]),        // one a call
         ((AwsBedrock, "amazon.titan-embed-text"), texts(1, 900),            &[]),                   // not split
         ((AwsBedrock, "amazon.titan-embed-text"), json!("long enough"),     &[]),                   // no list
@@ -58,19 +59,26 @@ fn batches_are_split_at_provider_limits() {
         ((OpenAi, "text-embedding-3-small"),      json!(vec![[1, 2]; 2_049]), &[2_048, 1]),         // each in tokens
     ];
     for (target, input, expected) in cases {
-        let parts = split_input(target, &input).unwrap().unwrap_or_default();
-        let of_parts: Vec<&Vec<Value>> = parts.iter().map(|part| part["input"].as_array().unwrap()).collect();
-        assert_eq!(of_parts.iter().map(|texts| texts.len()).collect::<Vec<_>>(), expected, "{target:?}");
-        if !parts.is_empty() {
-            assert_eq!(Value::from(of_parts.into_iter().flatten().cloned().collect::<Vec<_>>()), input);
-            assert!(parts.iter().all(|part| part["user"] == "u" && part["model"] == "m"));
+        let subrequests = split_input(target, &input).unwrap().unwrap_or_default();
+        let of_subrequests: Vec<&Vec<Value>> =
+            subrequests.iter().map(|subrequest| subrequest["input"].as_array().unwrap()).collect();
+        assert_eq!(
+            of_subrequests.iter().map(|texts| texts.len()).collect::<Vec<_>>(),
+            expected,
+            "{target:?}"
+        );
+        if !subrequests.is_empty() {
+            assert_eq!(Value::from(of_subrequests.into_iter().flatten().cloned().collect::<Vec<_>>()), input);
+            assert!(
+                subrequests.iter().all(|subrequest| subrequest["user"] == "u" && subrequest["model"] == "m")
+            );
         }
     }
     let refused = split_input((AwsBedrock, "amazon.titan-embed-text"), &texts(2_049, 1)).unwrap_err();
     assert_eq!(refused.param.as_deref(), Some("input"), "{refused}");
 }
 
-fn part(tokens: Option<u64>, body: &Value) -> (ResponseProcessor, Bytes) {
+fn subrequest(tokens: Option<u64>, body: &Value) -> (ResponseProcessor, Bytes) {
     let usage = tokens.map(|input| Usage { input, total: input, ..Usage::default() });
     let reply = ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false)
         .local_response(ResponseStats { usage, ..ResponseStats::default() });
@@ -83,7 +91,7 @@ fn responses_are_joined_in_order_and_usage_is_summed() {
         |index: usize, number: f32| json!({"object": "embedding", "index": index, "embedding": [number]});
     let two = json!({"data": [vector(1, 2.0), vector(0, 1.0)], "model": "m", "usage": {}});
     let one = json!({"data": [{"embedding": "AAA="}], "model": "m"});
-    let (reply, body) = join(&[part(Some(5), &two), part(Some(3), &one)]).unwrap();
+    let (reply, body) = join(&[subrequest(Some(5), &two), subrequest(Some(3), &one)]).unwrap();
     assert_eq!((reply.stats().usage.unwrap().input, reply.stats().complete), (8, true));
     let expected = json!({
         "object": "list",
@@ -93,7 +101,7 @@ fn responses_are_joined_in_order_and_usage_is_summed() {
     });
     assert_eq!(serde_json::from_slice::<Value>(&body).unwrap(), expected);
 
-    let (reply, _) = join(&[part(Some(5), &two), part(None, &one)]).unwrap();
+    let (reply, _) = join(&[subrequest(Some(5), &two), subrequest(None, &one)]).unwrap();
     assert_eq!(reply.stats().usage, None, "no total if a part has no usage");
-    assert!(join(&[part(None, &json!({"error": "no"}))]).is_err());
+    assert!(join(&[subrequest(None, &json!({"error": "no"}))]).is_err());
 }

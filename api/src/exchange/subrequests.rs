@@ -1,8 +1,8 @@
-//! Splits an embeddings request that exceeds the upstream's batch limits, and joins the responses. Each part is in the
-//! client's format and is processed like any other request.
+//! Splits an embeddings request that exceeds the upstream's batch limits, and joins the responses. Each subrequest is
+//! in the client's format and is processed like any other request.
 //!
 //! Only the upstream knows the exact token count. The estimate of two bytes per token is too high for nearly all text,
-//! so a part is rarely too large. If it is, the upstream returns an error.
+//! so a subrequest is rarely too large. If it is, the upstream returns an error.
 //!
 //! A `Wire` is the format of one API's requests and responses.
 
@@ -25,9 +25,9 @@ use crate::wire::Wire;
 
 /// The max number of upstream calls for one request. It equals OpenAI's max number of inputs per request, because each
 /// input may need its own call.
-const MAX_PARTS: usize = 2_048;
+const MAX_SUBREQUESTS: usize = 2_048;
 
-/// The max total size of the members besides `input`, which every part repeats.
+/// The max total size of the members besides `input`, which every subrequest repeats.
 const MAX_REPEATED_BYTES: usize = 2 * 1024 * 1024;
 
 const BYTES_PER_TOKEN: usize = 2;
@@ -35,7 +35,7 @@ const BYTES_PER_TOKEN: usize = 2;
 const MIN_TEXT_BYTES: usize = 3;
 
 /// Splits `body` into requests that fit the limits of `target`. Returns `None` if no split is needed.
-pub fn parts(
+pub fn subrequests(
     endpoint: Endpoint,
     body: &Bytes,
     target: &Target<'_>,
@@ -70,7 +70,7 @@ pub fn parts(
         return Ok(None);
     }
     check_split_limits(&texts, &batches, other_bytes)?;
-    Ok(Some(part_bodies(body, batches)))
+    Ok(Some(subrequest_bodies(body, batches)))
 }
 
 /// Fails if a split needs too many calls, or would repeat too much. Each call repeats `other_bytes` of the body.
@@ -80,9 +80,9 @@ fn check_split_limits(
     other_bytes: usize,
 ) -> Result<(), Untranslatable> {
     let calls = batches.len();
-    if calls > MAX_PARTS {
+    if calls > MAX_SUBREQUESTS {
         let message = format!(
-            "`input` has {} texts, which need {} calls to this model; the limit is {MAX_PARTS} calls.",
+            "`input` has {} texts, which need {} calls to this model; the limit is {MAX_SUBREQUESTS} calls.",
             texts.len(),
             batches.len()
         );
@@ -98,17 +98,17 @@ fn check_split_limits(
 }
 
 /// Builds a copy of `body` for each batch, with that batch as its `input`.
-fn part_bodies(body: &Bytes, batches: Vec<Vec<&str>>) -> Vec<Bytes> {
-    // The template has no input, so that each part does not scan it again.
+fn subrequest_bodies(body: &Bytes, batches: Vec<Vec<&str>>) -> Vec<Bytes> {
+    // The template has no input, so that each subrequest does not scan it again.
     let mut template = Draft::read(body.clone());
     template.set("input", Bytes::from_static(b"[]"));
     let template = template.finish().concat();
-    let part = |texts: Vec<&str>| {
-        let mut part = Draft::read(template.clone());
-        part.set("input", json_list(texts.into_iter().map(str::as_bytes)));
-        part.finish().concat()
+    let subrequest = |texts: Vec<&str>| {
+        let mut subrequest = Draft::read(template.clone());
+        subrequest.set("input", json_list(texts.into_iter().map(str::as_bytes)));
+        subrequest.finish().concat()
     };
-    batches.into_iter().map(part).collect()
+    batches.into_iter().map(subrequest).collect()
 }
 
 fn batch_limits(wire: Wire, target: &Target<'_>) -> Option<BatchLimit> {
@@ -159,12 +159,13 @@ struct Item<'a> {
     truncated: Option<bool>,
 }
 
-/// Joins the responses to all parts, in order, into one response. Each part is a finished processor and its body.
-pub fn join(parts: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, Bytes), Malformed> {
+/// Joins the responses to all subrequests, in order, into one response. Each subrequest is a finished processor and its
+/// body.
+pub fn join(subrequests: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, Bytes), Malformed> {
     let mut out = String::from(r#"{"object":"list","data":["#);
     let mut model = Value::Null;
     let mut index = 0;
-    for (_, body) in parts {
+    for (_, body) in subrequests {
         let invalid =
             |error| Malformed::new(format!("the upstream's embeddings response is invalid: {error}"));
         let mut response: EmbeddingsResponse<'_> = serde_json::from_slice(body).map_err(invalid)?;
@@ -178,15 +179,16 @@ pub fn join(parts: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, 
         }
         model = response.model;
     }
-    // The total usage is unknown if any part reports none.
-    let input = parts
+    // The total usage is unknown if any subrequest reports none.
+    let input = subrequests
         .iter()
         .try_fold(0, |sum: u64, (processor, _)| Some(sum.saturating_add(processor.stats().usage?.input)));
     let usage = input.map(|input| Usage { input, total: input, ..Usage::default() });
     let tokens = input.unwrap_or(0);
     write!(out, r#"],"model":{model},"usage":{{"prompt_tokens":{tokens},"total_tokens":{tokens}}}}}"#)
         .expect("writing to a string cannot fail");
-    let response_model = parts.iter().find_map(|(processor, _)| processor.stats().response_model.clone());
+    let response_model =
+        subrequests.iter().find_map(|(processor, _)| processor.stats().response_model.clone());
     let stats = ResponseStats { usage, response_model, complete: true, ..ResponseStats::default() };
     // A processor that is already finished, and only carries the summed usage. The `false` is `wants_usage`.
     let processor = ResponseContext::new(Wire::Embeddings, Wire::Embeddings, false).local_response(stats);

@@ -1,6 +1,6 @@
-//! Splits a request with more inputs than the backend accepts, such as texts to embed, into parts. Sends a few at a
-//! time, and joins the responses. If a part fails, the entire request fails over to the next candidate, and the
-//! successful parts are still charged.
+//! Splits a request with more inputs than the backend accepts, such as texts to embed, into subrequests. Sends a few at
+//! a time, and joins the responses. If a subrequest fails, the entire request fails over to the next candidate, and the
+//! successful subrequests are still charged.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -20,31 +20,35 @@ use crate::steps::send::error::AttemptError;
 use crate::steps::send::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
 
 /// High enough to hide the latency of a call, and low enough to stay within a provider's rate limits.
-const MAX_CONCURRENT_PARTS: usize = 8;
+const MAX_CONCURRENT_SUBREQUESTS: usize = 8;
 /// The max total size of all responses. It fits the largest embeddings for the largest allowed batch.
 const MAX_JOINED_BYTES: usize = 4 * MAX_COLLECTED_BYTES;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The complete response to one part.
-struct PartResponse {
-    /// The part's position in the request.
+/// The complete response to one subrequest.
+struct SubrequestResponse {
+    /// The subrequest's position in the request.
     index: usize,
     processor: exchange::ResponseProcessor,
     body: Bytes,
 }
 
 impl Attempt<'_> {
-    /// Sends the parts, and joins their responses in order.
+    /// Sends the subrequests, and joins their responses in order.
     ///
-    /// After a failure no more parts are sent. In-flight parts are read to the end, because they must be charged.
-    pub(crate) async fn call_in_parts(&self, parts: &[Bytes]) -> Result<ModelResponse, AttemptError> {
-        let send = |(index, part)| async move { (index, self.call_part(part).await) };
-        let mut unsent = parts.iter().enumerate();
+    /// After a failure no more subrequests are sent. In-flight subrequests are read to the end, because they must be
+    /// charged.
+    pub(crate) async fn call_in_subrequests(
+        &self,
+        subrequests: &[Bytes],
+    ) -> Result<ModelResponse, AttemptError> {
+        let send = |(index, subrequest)| async move { (index, self.call_subrequest(subrequest).await) };
+        let mut unsent = subrequests.iter().enumerate();
         let mut in_flight: FuturesUnordered<_> =
-            unsent.by_ref().take(MAX_CONCURRENT_PARTS).map(send).collect();
-        let mut responses = Vec::with_capacity(parts.len());
-        // The joined response gets the status, headers and timeouts of the part that arrives first.
+            unsent.by_ref().take(MAX_CONCURRENT_SUBREQUESTS).map(send).collect();
+        let mut responses = Vec::with_capacity(subrequests.len());
+        // The joined response gets the status, headers and timeouts of the subrequest that arrives first.
         let mut first_head = None;
         let mut failure = None;
         let mut total_bytes = 0;
@@ -53,7 +57,7 @@ impl Attempt<'_> {
                 Ok((response, body)) => {
                     total_bytes += body.len();
                     let ModelResponse { processor, status, headers, deadline, idle_timeout, .. } = response;
-                    responses.push(PartResponse { index, processor: *processor, body });
+                    responses.push(SubrequestResponse { index, processor: *processor, body });
                     first_head.get_or_insert((status, headers, deadline, idle_timeout));
                 }
                 Err(error) => {
@@ -69,7 +73,7 @@ impl Attempt<'_> {
         }
 
         responses.sort_by_key(|response| response.index);
-        let spent = total_usage(&responses, parts);
+        let spent = total_usage(&responses, subrequests);
         let with_spent = |error| AttemptError { spent: spent.map(Box::new), ..error };
         if let Some(error) = failure {
             return Err(with_spent(error));
@@ -98,9 +102,9 @@ impl Attempt<'_> {
         })
     }
 
-    /// Sends one part and reads its complete response.
-    async fn call_part(&self, part: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
-        let mut response = self.send_part(part).await?;
+    /// Sends one subrequest and reads its complete response.
+    async fn call_subrequest(&self, subrequest: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
+        let mut response = self.send_subrequest(subrequest).await?;
         let content = std::mem::replace(&mut response.content, Content::Complete(Vec::new()));
         let (mut chunks, rest) = match content {
             Content::Complete(chunks) => (chunks, None),
@@ -127,11 +131,11 @@ impl Attempt<'_> {
     }
 }
 
-/// The usage of the parts that have succeeded, or `None` if none has. If a part reported no usage, its input is
-/// estimated from its size.
-fn total_usage(responses: &[PartResponse], parts: &[Bytes]) -> Option<Usage> {
+/// The usage of the subrequests that have succeeded, or `None` if none has. If a subrequest reported no usage, its
+/// input is estimated from its size.
+fn total_usage(responses: &[SubrequestResponse], subrequests: &[Bytes]) -> Option<Usage> {
     let usages = responses.iter().map(|response| {
-        let typical_input = Bound::default().typical_input(parts[response.index].len());
+        let typical_input = Bound::default().typical_input(subrequests[response.index].len());
         meter::count(response.processor.stats(), typical_input).usage
     });
     usages.reduce(Usage::plus)
