@@ -413,6 +413,28 @@ async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
 }
 
 #[tokio::test]
+async fn only_requests_that_a_refill_can_serve_wait_for_a_limit_on_requests() {
+    let spec = "per: ['header:x-user'], unit: requests, limit: 2, window: {rolling: 1m, burst: 12}";
+    let (gateway, mock_provider) = setup(&budget("rate", spec)).await;
+    let request = |user| TestRequest::chat("gpt").header("x-user", user);
+    for _ in 0..11 {
+        send_when_ready(&gateway, &request("ann")).await.expect(200);
+    }
+    let client = gateway.client;
+    let slow = request("ann").simulate("latency=60s");
+    let running = tokio::spawn(async move { client.send(&slow).await });
+    until("the last request to run", async || (mock_provider.requests().await.len() == 12).then_some(()))
+        .await;
+
+    // The next refill is up to 30 s away. After a wait, the refusal would name a response's duration instead.
+    let refusal = gateway.send(&request("ann")).await;
+    assert_eq!(refusal.status, 429, "{refusal:?}");
+    assert_eq!(refusal.header("retry-after"), Some("30"), "{refusal:?}");
+    gateway.send(&request("bob")).await.expect(200);
+    running.abort();
+}
+
+#[tokio::test]
 async fn a_debit_counts_the_requests_that_have_just_ended() {
     let (gateway, _mock_provider) =
         setup(&budget("prepaid", "unit: requests, limit: 0, window: {every: day}")).await;

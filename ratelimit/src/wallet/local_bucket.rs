@@ -136,6 +136,8 @@ pub struct LocalBucket {
     is_denied: AtomicBool,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
+    /// The number of [`RefillWaiter`](super::RefillWaiter)s.
+    pub(super) refill_waiters: AtomicU64,
     /// What running streams are expected to add to their reservations.
     pub(super) streams: StreamDemand,
 }
@@ -163,6 +165,7 @@ impl LocalBucket {
                 denials: Mutex::default(),
                 is_denied: AtomicBool::new(false),
                 wanted: AtomicU64::new(0),
+                refill_waiters: AtomicU64::new(0),
                 streams: StreamDemand::new(),
             }
         })

@@ -5,6 +5,8 @@ mod once;
 
 use std::time::{Duration, Instant};
 
+use tollgate_ratelimit::wallet::RefillWaiter;
+
 pub(crate) use self::attempts::OtherCandidates;
 use self::attempts::{Attempts, Event, Facts, Next};
 use self::once::Reserved;
@@ -38,7 +40,7 @@ pub(crate) async fn reserve_for(
     let estimate = estimate(routed, candidate).await?;
     let attempts =
         Attempts::new(others, Instant::now(), gateway.admission_wait(), gateway.limits.contention_wait);
-    let mut pending = PendingReservation { routed, estimate, attempts };
+    let mut pending = PendingReservation { routed, estimate, attempts, refill_waiter: None };
     let mut long_wait_permit;
 
     let max_cost = pending.estimate.decide(Stage::UpperBound).first().copied();
@@ -128,6 +130,7 @@ struct PendingReservation<'a> {
     routed: Routed<'a>,
     estimate: CostEstimate<'a>,
     attempts: Attempts,
+    refill_waiter: Option<RefillWaiter>,
 }
 
 impl PendingReservation<'_> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{RefusalReason, Refused};
+use tollgate_ratelimit::wallet::{RefillWait, RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
 use super::PendingReservation;
@@ -66,11 +66,34 @@ impl PendingReservation<'_> {
                 // Try again without the budget that refused.
                 self.estimate.account = Arc::new(self.estimate.account.without(index));
             } else {
+                let reason = self.bound_wait(index, reason);
                 let refused = self.refusal_to_report(Refused { portion: index, reason }, &amounts);
                 let amount = amounts.get(refused.portion).copied().unwrap_or_default();
                 return Ok(self.denial(refused, amount));
             }
         }
+    }
+
+    /// Makes a contended budget exhausted, if the request could not be served within its wait.
+    fn bound_wait(&mut self, portion: usize, reason: RefusalReason) -> RefusalReason {
+        let RefusalReason::Contended { budget } = reason else { return reason };
+        let buckets = &self.estimate.account.buckets;
+        let Some(bucket) = buckets.get(portion).filter(|_| self.refill_waiter.is_none()) else {
+            return reason;
+        };
+
+        let gateway = self.routed.gateway;
+        let left = buckets.budget_status(&gateway.member, bucket).left();
+        let wait_ms = u64::try_from(gateway.limits.contention_wait.as_millis()).unwrap_or(u64::MAX);
+        let now = gateway.member.wallet.now();
+        match bucket.local_bucket.wait_for_refill(&bucket.budget.budget, left, wait_ms, now) {
+            RefillWait::Unbounded => {}
+            RefillWait::Queued(waiter) => self.refill_waiter = Some(waiter),
+            RefillWait::Refused { retry_ms } => {
+                return RefusalReason::Exhausted { budget, until_ms: retry_ms };
+            }
+        }
+        reason
     }
 
     /// Chooses the refusal to report. The wallet names the first budget that cannot pay. If a budget that refuses with
