@@ -417,21 +417,20 @@ async fn only_requests_that_a_refill_can_serve_wait_for_a_limit_on_requests() {
     let spec = "per: ['header:x-user'], unit: requests, limit: 2, window: {rolling: 1m, burst: 12}";
     let (gateway, mock_provider) = setup(&budget("rate", spec)).await;
     let request = |user| TestRequest::chat("gpt").header("x-user", user);
-    for _ in 0..11 {
-        send_when_ready(&gateway, &request("ann")).await.expect(200);
+    send_when_ready(&gateway, &request("bob")).await.expect(200);
+    let mut running = JoinSet::new();
+    for _ in 0..12 {
+        let client = gateway.client;
+        let slow = request("ann").simulate("latency=60s");
+        running.spawn(async move { client.send(&slow).await });
     }
-    let client = gateway.client;
-    let slow = request("ann").simulate("latency=60s");
-    let running = tokio::spawn(async move { client.send(&slow).await });
-    until("the last request to run", async || (mock_provider.requests().await.len() == 12).then_some(()))
-        .await;
+    until("the burst to run", async || (mock_provider.requests().await.len() == 13).then_some(())).await;
 
-    // The next refill is up to 30 s away. After a wait, the refusal would name a response's duration instead.
+    // A refill takes 30 s. After a wait, the refusal would name a response's duration instead.
     let refusal = gateway.send(&request("ann")).await;
     assert_eq!(refusal.status, 429, "{refusal:?}");
     assert_eq!(refusal.header("retry-after"), Some("30"), "{refusal:?}");
     gateway.send(&request("bob")).await.expect(200);
-    running.abort();
 }
 
 #[tokio::test]

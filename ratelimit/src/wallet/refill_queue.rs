@@ -31,13 +31,10 @@ pub enum RefillWait {
 }
 
 impl LocalBucket {
-    /// Decides whether a request waits up to `wait_ms`. `budget` has this bucket's own limit, and `left` is what the
-    /// bucket has not spent.
+    /// Decides whether a request waits up to `wait_ms`. `budget` has this bucket's own limit.
     pub fn wait_for_refill(
         self: &Arc<Self>,
-        budget: &Budget,
-        left: Amount,
-        wait_ms: u64,
+        budget: &Budget, wait_ms: u64,
         now: NodeTime,
     ) -> RefillWait {
         // Without a denial, the leader is only late, and the rest may be unused.
@@ -45,7 +42,7 @@ impl LocalBucket {
             return RefillWait::Unbounded;
         }
         let node_count = self.current.load().shared.node_count();
-        let Some(rate) = RefillRate::of(budget, left) else { return RefillWait::Unbounded };
+        let Some(rate) = RefillRate::of(budget) else { return RefillWait::Unbounded };
 
         let ahead = self.refill_waiters.fetch_add(1, Ordering::Relaxed);
         let waiter = RefillWaiter(Arc::clone(self));
@@ -72,14 +69,12 @@ struct RefillRate {
 
 impl RefillRate {
     /// `None` if a wait does not depend on refills alone.
-    fn of(budget: &Budget, left: Amount) -> Option<Self> {
+    fn of(budget: &Budget) -> Option<Self> {
         let Window::Rolling(rolling) = &budget.window else { return None };
         let counts_requests = budget.unit == Unit::Requests && !budget.has_slots();
         // Shares and exact leases bound their own queues.
         let is_fast = Refill::of(budget).is_fast_rolling();
-        // While most of the bucket is unspent, a regional group may be mistaken that the rest is in use.
-        let is_mostly_spent = left < rolling.burst.div_ceil(2);
-        let applies = counts_requests && !is_fast && is_mostly_spent && budget.limit > 0;
+        let applies = counts_requests && !is_fast && budget.limit > 0;
         applies.then_some(Self { limit: budget.limit, period_ms: rolling.period_ms.max(1) })
     }
 
@@ -101,17 +96,16 @@ mod tests {
     fn as_many_requests_wait_as_the_refills_can_serve() {
         #[rustfmt::skip]
         let rows = [
-            // name                 unit               limit  period_s  left  nodes  waiters    why
-            ("b",                   Unit::Requests,    60,    60,       2,    1,     Some(5),   "one refill per second"),
-            ("b",                   Unit::Requests,    60,    60,       2,    2,     Some(2),   "each node has its part"),
-            ("b",                   Unit::Requests,    60,    60,       2,    9,     Some(1),   "but at least one"),
-            ("b",                   Unit::Requests,    60,    3_600,    2,    1,     Some(0),   "no refill in time"),
-            ("b",                   Unit::Requests,    60,    60,       30,   1,     None,      "half is unspent"),
-            ("b",                   Unit::Requests,    60,    1,        2,    1,     None,      "shares decide"),
-            ("b",                   Unit::TotalTokens, 60,    60,       2,    1,     None,      "unused tokens come back"),
-            ("Consumer/a/at-once",  Unit::Requests,    60,    60,       2,    1,     None,      "slots come back"),
+            // name                 unit               limit  period_s  nodes  waiters    why
+            ("b",                   Unit::Requests,    60,    60,       1,     Some(5),   "one refill per second"),
+            ("b",                   Unit::Requests,    60,    60,       2,     Some(2),   "each node has its part"),
+            ("b",                   Unit::Requests,    60,    60,       9,     Some(1),   "but at least one"),
+            ("b",                   Unit::Requests,    60,    3_600,    1,     Some(0),   "no refill in time"),
+            ("b",                   Unit::Requests,    60,    1,        1,     None,      "shares decide"),
+            ("b",                   Unit::TotalTokens, 60,    60,       1,     None,      "unused tokens come back"),
+            ("Consumer/a/at-once",  Unit::Requests,    60,    60,       1,     None,      "slots come back"),
         ];
-        for (name, unit, limit, period_s, left, nodes, waiters, why) in rows {
+        for (name, unit, limit, period_s, nodes, waiters, why) in rows {
             let budget = Budget {
                 name: name.to_owned(),
                 covers: BudgetSelector::default(),
@@ -122,7 +116,7 @@ mod tests {
                 enforcement: Enforcement::Strict,
                 on_exhausted: OnExhausted::Refuse,
             };
-            let rate = RefillRate::of(&budget, left);
+            let rate = RefillRate::of(&budget);
             assert_eq!(rate.map(|rate| rate.max_waiters(5_000, nodes)), waiters, "{why}");
         }
     }

@@ -83,10 +83,14 @@ impl PendingReservation<'_> {
         };
 
         let gateway = self.routed.gateway;
-        let left = buckets.budget_status(&gateway.member, bucket).left();
+        // While most of a bucket is unspent, a regional group may be mistaken that the rest is in use.
+        let status = buckets.budget_status(&gateway.member, bucket);
+        if !gateway.member.wallet.is_global(buckets.wallet()) && status.spent <= status.left() {
+            return reason;
+        }
         let wait_ms = u64::try_from(gateway.limits.contention_wait.as_millis()).unwrap_or(u64::MAX);
         let now = gateway.member.wallet.now();
-        match bucket.local_bucket.wait_for_refill(&bucket.budget.budget, left, wait_ms, now) {
+        match bucket.local_bucket.wait_for_refill(&bucket.budget.budget, wait_ms, now) {
             RefillWait::Unbounded => {}
             RefillWait::Queued(waiter) => self.refill_waiter = Some(waiter),
             RefillWait::Refused { retry_ms } => {
