@@ -154,6 +154,9 @@ async fn exchange(
     if let Some(path) = admin_ca {
         let pem = std::fs::read_to_string(path)
             .map_err(|error| format!("--admin-ca {}: {error}", path.display()))?;
+        if !pem.contains("-----BEGIN CERTIFICATE-----") {
+            return Err(format!("--admin-ca {}: expected a certificate in PEM format", path.display()));
+        }
         transport.set_roots(Roots::Pem(pem));
     }
 
@@ -161,7 +164,10 @@ async fn exchange(
     let response = tollgate_upstream::send_once_over(request, &transport, max_bytes).await.map_err(
         |error| match error {
             SendOnceError::Unverified(cause) => {
-                format!("cannot verify {admin}: {cause}; --admin-ca names its CA")
+                format!("cannot verify {admin}: {cause}; --admin-ca names its CA, and its certificate must name this host")
+            }
+            SendOnceError::Handshake(cause) => {
+                format!("cannot reach {admin}: {cause}; if its admin port has no TLS, use http://")
             }
             SendOnceError::NoResponse(cause) => {
                 format!("cannot reach {admin}: {cause}; is a node running there?")

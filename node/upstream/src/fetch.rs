@@ -39,6 +39,9 @@ pub enum SendOnceError {
     /// The server cannot be verified, for this reason: its certificate is rejected, or the TLS settings are unusable.
     #[error("{0}")]
     Unverified(String),
+    /// The TLS handshake failed for this other reason.
+    #[error("{0}")]
+    Handshake(String),
     /// The body is longer than this limit.
     #[error("the response is too large: the limit is {0} bytes")]
     TooLarge(usize),
@@ -189,8 +192,11 @@ pub async fn send_once_over(
     let response = client.request(request.map(Full::new)).await.map_err(|error| {
         // hyper's own message is generic, so its cause is reported if it has one.
         let cause = std::error::Error::source(&error).unwrap_or(&error).to_string();
-        if matches!(ConnectFailure::of(&error), ConnectFailure::Certificate(_)) {
+        let failure = ConnectFailure::of(&error);
+        if matches!(failure, ConnectFailure::Certificate(_)) {
             SendOnceError::Unverified(cause)
+        } else if matches!(failure, ConnectFailure::Tls(_)) {
+            SendOnceError::Handshake(cause)
         } else {
             SendOnceError::NoResponse(cause)
         }

@@ -32,11 +32,7 @@ pub enum RefillWait {
 
 impl LocalBucket {
     /// Decides whether a request waits up to `wait_ms`. `budget` has this bucket's own limit.
-    pub fn wait_for_refill(
-        self: &Arc<Self>,
-        budget: &Budget, wait_ms: u64,
-        now: NodeTime,
-    ) -> RefillWait {
+    pub fn wait_for_refill(self: &Arc<Self>, budget: &Budget, wait_ms: u64, now: NodeTime) -> RefillWait {
         // Without a denial, the leader is only late, and the rest may be unused.
         if !self.has_denials(now) {
             return RefillWait::Unbounded;

@@ -128,6 +128,28 @@ async fn start_with_admin_tls(manifest: &str, directory: &Path, more: &[&str]) -
 }
 
 #[tokio::test]
+async fn commands_name_the_cause_of_a_tls_failure() {
+    let provider = provider().await;
+    let own = directory(&Authority::new());
+    let other = directory(&Authority::new());
+    let gateway = start_with_admin_tls(&routes(&provider), own.path(), &[]).await;
+    let with_tls = gateway.admin.address.port();
+    let without_tls = gateway.client.address.port();
+    #[rustfmt::skip]
+    let rows = [
+        (with_tls,    other.path().join("ca.crt"),   "--admin-ca names its CA"),
+        (with_tls,    own.path().join("server.key"), "server.key: expected a certificate"),
+        (without_tls, own.path().join("ca.crt"),     "use http://"),
+    ];
+    for (port, authority, advice) in rows {
+        let url = format!("https://localhost:{port}");
+        let arguments = ["status", "--admin", &url, "--admin-ca", authority.to_str().unwrap()];
+        let (code, output) = Process::run(&arguments, &[]).await;
+        assert!(code == 1 && output.contains(advice), "{output}");
+    }
+}
+
+#[tokio::test]
 async fn the_admin_port_has_tls_and_reloads_its_certificate() {
     let provider = provider().await;
     let first = directory(&Authority::new());
