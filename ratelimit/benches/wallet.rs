@@ -132,6 +132,7 @@ fn local_bucket(wallet: &Wallet, budget: u32, user: u32) -> Arc<LocalBucket> {
         refill: tollgate_ratelimit::window::Refill::Rarely,
         idle_ms: None,
         has_slots: false,
+        stock_ms: None,
     };
     wallet.local_bucket(&name, &terms).expect("few local buckets")
 }

@@ -38,9 +38,15 @@ pub enum PlantedFault {
     LimitByHearsay,
     /// A lease is sized by the budget's limit instead of the node's traffic.
     LeaseSizedByLimit,
+    /// A batch is applied although the one before it has not arrived.
+    GapIgnored,
+    /// A disconnected group keeps the stock of a rate after it has expired.
+    StockNeverExpires,
+    /// Both members of a pair may seal its log.
+    SealedTwice,
 }
 
-/// All faults, for campaigns that test each one.
+/// The faults that show within one region, for campaigns that test each one.
 pub const ALL: [PlantedFault; 17] = [
     PlantedFault::SequenceUnchecked,
     PlantedFault::ReturnedTwice,

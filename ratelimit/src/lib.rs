@@ -30,6 +30,7 @@ pub mod response;
 pub mod searches;
 pub mod selector;
 pub mod spend_history;
+mod stock;
 #[cfg(test)]
 mod test_rng;
 pub mod time;

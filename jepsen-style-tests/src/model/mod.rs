@@ -126,7 +126,7 @@ impl Model for QuotaModel {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::new(World::new(self.scope.nodes, self.scope.limit, self.time_at(0)))]
+        vec![State::new(World::new(&self.scope, self.time_at(0)))]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {

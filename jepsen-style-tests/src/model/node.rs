@@ -4,7 +4,7 @@
 //!
 //! - It keeps the highest grant that it has seen for a lease.
 //! - It stops spending an amount before it reports that amount as returned.
-//! - It has at most one batch in flight, and never modifies that batch.
+//! - It never modifies a batch in flight, has each lease in at most one, and handles their responses in order.
 //!
 //! The node has no clock and may spend a lease at any time, because no guarantee may depend on when a node stops
 //! spending. A `PlantedFault` is a deliberate bug that the check must find. It is `None` in a normal search.
@@ -39,7 +39,9 @@ pub(super) struct Run {
     pub(super) sequence: u64,
     /// The batch that awaits a response.
     pub(super) in_flight: Option<Batch>,
-    /// The responses to that batch that are still in the network. The search picks the one that arrives.
+    /// The batch that was sent behind it.
+    pub(super) follow_up: Option<Batch>,
+    /// The responses to the first batch that are still in the network. The search picks the one that arrives.
     pub(super) replies: Vec<BatchResponse>,
     pub(super) leases: Vec<LocalLease>,
     /// Finished requests that are not in a batch yet.
@@ -102,6 +104,8 @@ pub enum BatchKind {
     TopUp,
     /// Requests a lease in the next window.
     Prefetch,
+    /// Does the same while another batch is in flight, and reports no totals.
+    FollowUp,
     /// Returns everything that is not reserved.
     Return,
     /// Closes the leases that have no reservation.
@@ -204,7 +208,7 @@ impl Run {
 
     /// Whether the run has a reason to send a batch of this kind while `window` is the current window.
     pub(super) fn should_send(&self, kind: BatchKind, window: usize) -> bool {
-        if self.in_flight.is_some() {
+        if self.in_flight.is_some() != (kind == BatchKind::FollowUp) {
             return false;
         }
         let has_balance = self.leases.iter().any(|lease| lease.available() > 0);
@@ -218,6 +222,11 @@ impl Run {
             BatchKind::TopUp => !has_balance && !self.leases.is_empty(),
             // The run has leases, but none for the next window yet.
             BatchKind::Prefetch => latest_window.is_some_and(|latest| latest <= window),
+            BatchKind::FollowUp => {
+                let is_for_next = |item: &Item| matches!(item.target, Target::Next(_));
+                let mut items = self.in_flight.iter().chain(&self.follow_up).flat_map(|batch| &batch.items);
+                latest_window.is_none_or(|latest| latest <= window) && !items.any(is_for_next)
+            }
             BatchKind::Return => has_balance,
             BatchKind::Close => self.leases.iter().any(|lease| lease.reserved == 0),
         }
@@ -233,7 +242,7 @@ impl Run {
         // One item for each existing lease that has something to report or to request.
         let mut items = Vec::new();
         let newest = self.leases.len().saturating_sub(1);
-        for (index, lease) in self.leases.iter_mut().enumerate() {
+        for (index, lease) in self.leases.iter_mut().enumerate().filter(|_| kind != BatchKind::FollowUp) {
             let closes = kind == BatchKind::Close && lease.reserved == 0;
             let to_return = if closes || kind == BatchKind::Return { lease.available() } else { 0 };
             let returned_before = lease.totals.returned;
@@ -257,19 +266,21 @@ impl Run {
         let new_lease = |target| Item { want: request.want, need: request.need, ..empty_item(target) };
         match kind {
             BatchKind::Acquire => items.push(new_lease(Target::Current(bucket()))),
-            BatchKind::Prefetch => items.push(new_lease(Target::Next(bucket()))),
+            BatchKind::Prefetch | BatchKind::FollowUp => items.push(new_lease(Target::Next(bucket()))),
             BatchKind::Report | BatchKind::TopUp | BatchKind::Return | BatchKind::Close => {}
         }
         self.sequence += 1;
         let rows = std::mem::take(&mut self.rows).rows();
         let batch = Batch { session: self.session, sequence: self.sequence, items, rows };
-        self.in_flight = Some(batch.clone());
+        let place = if kind == BatchKind::FollowUp { &mut self.follow_up } else { &mut self.in_flight };
+        *place = Some(batch.clone());
         batch
     }
 
     /// Applies a response. Returns whether the session is still open.
     pub(super) fn receive(&mut self, response: &BatchResponse) -> Result<bool, TransitionError> {
         let Some(batch) = self.in_flight.take() else { return Ok(true) };
+        self.in_flight = self.follow_up.take();
         self.replies.clear();
         match response.verdict {
             BatchVerdict::Applied => {}

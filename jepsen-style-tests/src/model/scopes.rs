@@ -128,6 +128,16 @@ pub const PREFETCH: Scope = Scope {
     ..BASE
 };
 
+/// A node sends a second batch before the first is answered, and the network reorders and repeats both.
+pub const FOLLOW_UP: Scope = Scope {
+    nodes: 1,
+    times_ms: &[55_000, 60_000],
+    duplicates: Duplicates::Late,
+    batches: 4,
+    batch_kinds: &[BatchKind::Acquire, BatchKind::FollowUp, BatchKind::Report, BatchKind::Close],
+    ..BASE
+};
+
 /// A process crashes and restarts with its journal.
 pub const CRASH: Scope = Scope { crashes: 1, batch_kinds: &[BatchKind::Acquire, BatchKind::Close], ..BASE };
 

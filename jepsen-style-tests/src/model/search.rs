@@ -1,7 +1,7 @@
 //! Runs the model checker on a scope (the bounds of a search) and collects the results.
 //!
 //! A *safety* property must hold in every state. A *reachability* property must hold in at least one state, which is
-//! its example. A `PlantedFault` or `ReleasedBug` is a deliberate bug, for which the search must find a violation.
+//! its example. A `PlantedFault` or `Bug` is a deliberate bug, for which the search must find a violation.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use stateright::{Checker, Expectation, HasDiscoveries, Model};
 use tollgate_ratelimit::fault::PlantedFault;
 
 use super::groups::scopes::GroupScope;
-use super::groups::{GroupModel, ReleasedBug};
+use super::groups::{Bug, GroupModel};
 use super::{QuotaModel, Scope};
 
 /// The result and cost of a search.
@@ -76,7 +76,7 @@ pub fn exhaust_group(scope: GroupScope) -> SearchResult {
 }
 
 /// Like [`find_violation`], for the model with a regional group.
-pub fn find_group_violation(bug: ReleasedBug, scope: GroupScope, property: &'static str) -> SearchResult {
+pub fn find_group_violation(bug: Bug, scope: GroupScope, property: &'static str) -> SearchResult {
     let checker = GroupModel { scope, bug: Some(bug) }.checker();
     run_to_completion(checker.finish_when(HasDiscoveries::AllOf([property].into())).spawn_bfs())
         .only(property)

@@ -7,13 +7,14 @@ use serde::Serialize;
 use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::quota_state::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, Outcome, UnfinishedSession};
+use tollgate_ratelimit::quota_state::{Behavior, OldRule};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Period;
 use tollgate_ratelimit::{Command, QuotaState};
 
-use super::node::{Journal, Node, Run, Tally};
-use super::scopes::Duplicates;
+use super::node::{BatchKind, Journal, Node, Run, Tally};
+use super::scopes::{Duplicates, Scope};
 use super::shared_quota_state::SharedQuotaState;
 use crate::fixtures::{short_window, strict_budget};
 
@@ -86,10 +87,16 @@ pub(super) fn budget(limit: Amount) -> Command {
 
 impl World {
     /// Creates the budget and starts the nodes.
-    pub(super) fn new(nodes: usize, limit: Amount, at: Timestamp) -> Self {
+    pub(super) fn new(scope: &Scope, at: Timestamp) -> Self {
+        let &Scope { nodes, limit, .. } = scope;
+        // The 0 only seeds a hash index.
+        let mut quota_state = QuotaState::new(0);
+        // Stored responses that no node can ask for would only multiply the states.
+        if !scope.batch_kinds.contains(&BatchKind::FollowUp) {
+            quota_state.set_behavior(Behavior::CURRENT.with(OldRule::OneBatchInFlight));
+        }
         let mut world = Self {
-            // The 0 only seeds a hash index.
-            quota_state: SharedQuotaState::new(QuotaState::new(0)),
+            quota_state: SharedQuotaState::new(quota_state),
             nodes: vec![Node::default(); nodes],
             network: Vec::new(),
             truth: GroundTruth { highest: [limit; WINDOWS], limit, ..GroundTruth::default() },

@@ -42,6 +42,11 @@ fn drive(plan: &Plan, version: Version) -> Result<Outcome, Violation> {
     let mut clients =
         Clients { rng: Rng::new(plan.seed, TRAFFIC_SEQUENCE), next_us: FIRST_REQUEST_US, sent: 0 };
     let mut faults = plan.faults.iter().peekable();
+    for burst in &plan.bursts {
+        for _ in 0..burst.requests {
+            world.schedule(burst.at_ms, Action::Request(plan.request(burst.node, version)));
+        }
+    }
 
     let mut now_ms = 0;
     while now_ms < plan.length_ms + SETTLE_MS {

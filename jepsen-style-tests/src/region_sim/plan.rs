@@ -59,6 +59,8 @@ pub struct Plan {
     pub default_limit: Option<Amount>,
     /// The requests.
     pub traffic: Traffic,
+    /// Further requests, which arrive together.
+    pub bursts: Vec<Burst>,
     /// The faults and the times at which they happen.
     pub faults: Vec<(u64, Fault)>,
 }
@@ -91,6 +93,17 @@ pub struct Traffic {
     pub duration_ms: u64,
 }
 
+/// Requests that arrive at one node at the same time.
+#[derive(Clone, Copy, Debug)]
+pub struct Burst {
+    /// When they arrive.
+    pub at_ms: u64,
+    /// The index of the node.
+    pub node: usize,
+    /// How many there are.
+    pub requests: usize,
+}
+
 impl Plan {
     /// Three regions of three nodes, 150 ms apart, without faults. Each region gets one request every three seconds.
     pub fn healthy(kind: Kind, limit: Amount) -> Self {
@@ -107,6 +120,7 @@ impl Plan {
             limit,
             default_limit: None,
             traffic,
+            bursts: Vec::new(),
             faults: Vec::new(),
         }
     }
@@ -130,7 +144,7 @@ impl Plan {
             Traffic { regions, interval_us: interval_ms * 1_000, is_random: false, duration_ms: 200 };
         Self {
             seed,
-            // A region needs three nodes for a group, so some regions have none.
+            // Some regions have a pair, or no group.
             nodes: [rng.pick(&[1, 3]), rng.pick(&[3, 3, 4]), rng.pick(&[2, 3, 4])],
             latency_ms: rng.pick(&[50, 150]),
             step_ms: 50,

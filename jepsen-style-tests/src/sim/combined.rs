@@ -28,8 +28,7 @@ const TOKENS_PER_MINUTE: u64 = 300_000;
 
 /// Spreads the cluster over three regions, and gives it regional groups and a Capacity.
 pub(super) fn widen(rng: &mut Rng, parameters: &mut Parameters) {
-    // A region needs three nodes for a group. A value that is listed twice is twice as likely.
-    let nodes_per_region = [rng.pick(&[1, 3]), rng.pick(&[3, 4]), rng.pick(&[1, 1, 3])];
+    let nodes_per_region = [rng.pick(&[1, 3]), rng.pick(&[3, 4]), rng.pick(&[1, 2, 3])];
     let remote_ms = rng.pick(&[20, 75]);
 
     let config = &mut parameters.config;

@@ -39,16 +39,8 @@ pub struct Account {
     /// Earlier sessions that are not settled yet.
     pub(super) recoveries: VecDeque<Recovery>,
 
-    /// The batch that awaits a response. There is at most one.
-    pub(super) in_flight: Option<Batch>,
-    /// When the wallet first produced that batch.
-    pub(super) batch_created_ms: u64,
-    /// When that batch is durable. It is not sent before.
-    pub(super) batch_durable_ms: u64,
-    /// The number of times that batch was sent.
-    pub(super) send_count: u64,
-    /// The sequence number of the last batch in the journal.
-    pub(super) last_sequence: u64,
+    /// The batches that await a response, oldest first.
+    pub(super) in_flight: VecDeque<Outgoing>,
     /// Whether an early poll of the wallet is already in the event queue.
     pub(super) is_poll_scheduled: bool,
 
@@ -60,6 +52,17 @@ pub struct Account {
     pub(super) settling: BTreeMap<u64, Settling>,
     /// The local buckets of the Capacity by key. The wallet would evict them if nobody kept them.
     pub(super) capacity_buckets: BTreeMap<&'static str, Arc<LocalBucket>>,
+}
+
+/// A batch that awaits a response.
+pub(super) struct Outgoing {
+    pub(super) batch: Batch,
+    /// When the wallet first produced it.
+    pub(super) created_ms: u64,
+    /// When it is durable. It is not sent before.
+    pub(super) durable_ms: u64,
+    /// The number of times that it was sent.
+    pub(super) send_count: u64,
 }
 
 /// The state of an account's session.

@@ -146,6 +146,14 @@ impl Config {
             detail: Detail::Light,
         }
     }
+
+    /// The old rules that the quota states follow, with those that the version implies.
+    pub(super) const fn old_rules(&self) -> Behavior {
+        match self.version {
+            Version::Format3 => self.behavior.with(OldRule::OneBatchInFlight).with(OldRule::NoRegionalStock),
+            Version::Current => self.behavior,
+        }
+    }
 }
 
 impl Network {

@@ -72,6 +72,8 @@ pub enum RegionFault {
     Partition,
     /// The region is connected again.
     Heal,
+    /// If the region's group is a pair, its members no longer reach each other.
+    Split,
     /// The region's last running node dies.
     Crash,
     /// The region's first two running nodes die for good, and the operator forgets them.

@@ -6,7 +6,7 @@
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{
-    Borrower, NodeFacts, NodeState, Notices, Phase, RegionCommand, VOTERS,
+    Borrower, NodeFacts, NodeState, Notices, Phase, RegionCommand, Report, VOTERS,
 };
 
 use super::World;
@@ -55,6 +55,7 @@ impl World {
             if self.global().is_group_ended(id) && hears_global {
                 self.remove_group(id)?;
             } else {
+                self.tick_pair(id);
                 self.tick_group_leader(id);
             }
         }
@@ -135,13 +136,16 @@ impl World {
         self.replace_voter(id);
     }
 
-    /// Replaces one voter that does not run, if the region has a spare node.
+    /// If the region has a spare node, adds it as a missing voter, or in place of one that does not run.
     fn replace_voter(&mut self, id: LogId) {
-        let Log { region, voters, .. } = &self.logs[&id];
+        let Log { region, voters, pair, .. } = &self.logs[&id];
         let gone = voters.iter().position(|voter| self.nodes[*voter].life != Life::Running);
         let spare = self.running_in(*region).find(|node| !voters.contains(node));
-        if let (Some(gone), Some(spare)) = (gone, spare) {
+        let Some(spare) = spare.filter(|_| !pair.is_sealed) else { return };
+        if let Some(gone) = gone {
             self.log_mut(id).voters[gone] = spare;
+        } else if voters.len() < VOTERS {
+            self.log_mut(id).voters.push(spare);
         }
     }
 
@@ -227,17 +231,14 @@ impl World {
         }
     }
 
-    /// Sends a group's report to the global quota state, if it is new or has gone unanswered.
+    /// Sends a group's next report to the global quota state, or starts again with the oldest if it went unanswered.
     fn forward_report(&mut self, id: LogId) {
         let now_ms = self.now_ms;
         let log = &self.logs[&id];
         let group = log.quota_state.borrower().expect("a group's quota state is regional");
-        let Some(report) = &group.report else { return };
-        let is_new = report.sequence > log.relay.report_sequence;
         let is_overdue = now_ms >= log.relay.report_sent_ms + RESEND_MS;
-        if !is_new && !is_overdue {
-            return;
-        }
+        let is_next = |report: &&Report| is_overdue || report.sequence > log.relay.report_sequence;
+        let Some(report) = group.pending_reports().find(is_next) else { return };
 
         let sequence = report.sequence;
         let voters = log.voter_ids();
@@ -245,7 +246,7 @@ impl World {
         let entry = Entry {
             // If the group has undone forfeits since its last report, a command for them precedes this one.
             preceding: log.quota_state.command_before_report(id, sequence).map(Command::from),
-            command: RegionCommand::Report { group: id, voters, report: report.clone() }.into(),
+            command: group.report_command(id, voters, report).into(),
         };
         // A closed group also tells the global quota state the last batch that it applied of each session.
         let lists_sessions = group.has_closed() && self.config.version == Version::Current;

@@ -75,6 +75,11 @@ impl World {
         match fault {
             RegionFault::Partition => _ = self.partitioned.insert(region),
             RegionFault::Heal => _ = self.partitioned.remove(&region),
+            RegionFault::Split => {
+                if let Some(group) = self.open_group(region) {
+                    self.log_mut(group).pair.is_split = true;
+                }
+            }
             RegionFault::Crash => {
                 if let Some(&node) = running.last() {
                     self.kill(node, Downtime::Indefinite);

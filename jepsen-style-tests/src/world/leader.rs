@@ -3,6 +3,7 @@
 
 use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::quota_state::outcome::{Applied, LeaseNotification, Outcome};
+use tollgate_ratelimit::quota_state::regions::{PAIR_VOTERS, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::World;
@@ -14,7 +15,7 @@ use crate::properties::{self, Violation};
 
 impl World {
     /// The clock of a log's leader, or `None` if the log has no leader. A regional group has one while two of its
-    /// voters are available, and the first of them leads.
+    /// voters are available, and the first of them leads. A sealed pair needs only one.
     pub fn leader_time(&self, id: LogId) -> Option<Timestamp> {
         let log = self.logs.get(&id)?;
         if log.is_electing {
@@ -27,8 +28,9 @@ impl World {
 
         let mut available = log.voters.iter().filter(|voter| self.is_available(**voter));
         let leader = available.next()?;
-        let _follower = available.next()?;
-        Some(self.cluster_time(*leader))
+        let is_split = log.pair.is_split && log.voters.len() == PAIR_VOTERS;
+        let has_quorum = log.pair.is_sealed || (available.next().is_some() && !is_split);
+        has_quorum.then(|| self.cluster_time(*leader))
     }
 
     pub(super) fn log_mut(&mut self, id: LogId) -> &mut Log {
@@ -161,6 +163,11 @@ impl World {
         let applied = self.log_mut(id).apply(command, timestamp);
         self.trace(|| super::trace::applied(id, command, &applied.outcome));
         self.observe(id, command, &applied.outcome);
+        if let (Command::Region(region_command), Outcome::Done) = (command, &applied.outcome)
+            && let RegionCommand::Seal { group, by } = **region_command
+        {
+            self.observe_seal(group, by)?;
+        }
         properties::after_command(self, id, &before, command, &applied.outcome)?;
         Ok(applied)
     }

@@ -14,6 +14,7 @@ use tollgate_ratelimit::wire::snapshot::Reader;
 use super::account::AccountRun;
 use super::config::{Config, Detail};
 use super::groups::RelayProgress;
+use super::pairs::PairState;
 use super::rng::Rng;
 use crate::fixtures::snapshot;
 use crate::properties::Violation;
@@ -53,6 +54,8 @@ pub struct Log {
     pub(super) holders: BTreeMap<SessionId, usize>,
     /// What a regional group's leader has forwarded.
     pub(super) relay: RelayProgress,
+    /// The state of a group with two voters.
+    pub(super) pair: PairState,
 }
 
 /// A second replica, which lags behind.
@@ -89,7 +92,7 @@ impl Log {
         // The argument of `QuotaState::new` only seeds a hash index. The replicas must agree although it differs.
         let replica = |seed| {
             let mut quota_state = QuotaState::new(seed);
-            quota_state.set_behavior(config.behavior);
+            quota_state.set_behavior(config.old_rules());
             quota_state
         };
         let follower = match config.detail {
@@ -103,7 +106,7 @@ impl Log {
             applied: 0,
             follower,
             node_regions: BTreeMap::new(),
-            behavior: config.behavior,
+            behavior: config.old_rules(),
             is_electing: false,
             skew_ms: 0,
             inbox: Vec::new(),
@@ -111,6 +114,7 @@ impl Log {
             last_proposal: 0,
             holders: BTreeMap::new(),
             relay: RelayProgress::default(),
+            pair: PairState::default(),
         }
     }
 

@@ -36,6 +36,7 @@ mod network;
 pub mod node;
 pub mod observation;
 mod observe;
+mod pairs;
 mod polling;
 pub mod provider;
 mod queue;

@@ -115,6 +115,8 @@ pub struct RunStats {
     pub wrong_clocks_in_groups: u64,
     /// Commands that wrote off an absent node.
     pub write_offs: u64,
+    /// Pairs that one member finished alone.
+    pub sealed_pairs: u64,
     /// Buckets to which an operator returned a forfeited amount.
     pub returned_forfeits: u64,
 }
@@ -140,6 +142,7 @@ impl RunStats {
         self.deaths_with_queue += other.deaths_with_queue;
         self.wrong_clocks_in_groups += other.wrong_clocks_in_groups;
         self.write_offs += other.write_offs;
+        self.sealed_pairs += other.sealed_pairs;
         self.returned_forfeits += other.returned_forfeits;
     }
 }

@@ -54,9 +54,10 @@ impl World {
         self.stats.items += batch.items.len() as u64;
         let session = Session { log, id: batch.session };
         if response.verdict == BatchVerdict::Applied {
-            let previous = self.truth.applied.insert(session, batch.sequence);
+            let last_applied = self.truth.applied.entry(session).or_default();
             // A resent batch is also answered with `Applied`, but its rows count only once.
-            if previous != Some(batch.sequence) {
+            if batch.sequence > *last_applied {
+                *last_applied = batch.sequence;
                 self.truth.reported_requests += batch.rows.iter().map(|(_, row)| row.requests).sum::<u64>();
             }
         }

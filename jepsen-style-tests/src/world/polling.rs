@@ -5,12 +5,12 @@
 use std::borrow::Cow;
 
 use tollgate_ratelimit::journal::Record;
-use tollgate_ratelimit::quota_state::command::{Command, Target};
+use tollgate_ratelimit::quota_state::command::{Batch, Command, Target};
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, BatchVerdict, ItemResponse};
 use tollgate_ratelimit::wallet::WaitResult;
 
 use super::World;
-use super::account::Waiter;
+use super::account::{Outgoing, Waiter};
 use super::config::Detail;
 use super::event::{AccountEvent, LeaderMessage};
 use super::spend::Lease;
@@ -43,59 +43,67 @@ impl World {
         }
     }
 
-    /// Advances the wallet's time and sends its batch, if it has one. A new batch is journaled first. On a slow disk,
+    /// Advances the wallet's time and sends its batches, if it has any. A new batch is journaled first. On a slow disk,
     /// it is sent only once the flush has ended, by `on_flushed`.
     pub(super) fn poll(&mut self, account: usize) {
         let now = self.account_clock(account);
         let Some(wallet) = self.accounts[account].wallet() else { return };
         self.wake(account, wallet.tick(now));
-        let Some(batch) = wallet.poll(now) else { return self.poll_soon(account) };
-
-        let own = &mut self.accounts[account];
-        let flush_ms = self.nodes[own.node].flush_ms;
-        // The wallet returns the same batch again when it is time to resend it.
-        let is_new = batch.sequence > own.last_sequence;
-        if is_new {
-            own.disk.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) });
-            own.last_sequence = batch.sequence;
-            own.send_count = 0;
-            own.batch_created_ms = self.now_ms;
-            own.batch_durable_ms = self.now_ms + flush_ms;
+        while let Some(batch) = wallet.poll(now) {
+            let position = self.journal_if_new(account, batch);
+            self.send_batch(account, position);
         }
-        own.in_flight = Some(batch);
-
-        if is_new && flush_ms > 0 {
-            self.schedule_in_account(account, self.now_ms + flush_ms, AccountEvent::Flushed);
-        }
-        self.send_batch(account);
+        self.poll_soon(account);
     }
 
-    /// Sends a batch whose slow flush has ended, together with the lease requests that have arisen since.
+    /// Returns the batch's position among those in flight. The wallet returns a batch again to have it resent.
+    fn journal_if_new(&mut self, account: usize, batch: Batch) -> usize {
+        let own = &mut self.accounts[account];
+        if let Some(known) = own.in_flight.iter().position(|known| known.batch.sequence == batch.sequence) {
+            return known;
+        }
+
+        let durable_ms = self.now_ms + self.nodes[own.node].flush_ms;
+        own.disk.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) });
+        own.in_flight.push_back(Outgoing { batch, created_ms: self.now_ms, durable_ms, send_count: 0 });
+        let position = own.in_flight.len() - 1;
+        if durable_ms > self.now_ms {
+            self.schedule_in_account(account, durable_ms, AccountEvent::Flushed);
+        }
+        position
+    }
+
+    /// Sends the batches whose slow flush has ended. The newest takes the lease requests that have arisen since.
     pub(super) fn on_flushed(&mut self, account: usize) {
         let now = self.account_clock(account);
         let own = &mut self.accounts[account];
-        if own.send_count == 0
-            && let Some(amended) = own.serving().and_then(|serving| serving.wallet.amend(now))
+        let Some(wallet) = own.wallet() else { return };
+        if let Some(newest) = own.in_flight.back_mut().filter(|newest| newest.send_count == 0)
+            && let Some(amended) = wallet.amend(now)
         {
-            own.in_flight = Some(amended);
+            newest.batch = amended;
         }
-        self.send_batch(account);
+        for position in 0..own.in_flight.len() {
+            if self.accounts[account].in_flight[position].send_count == 0 {
+                self.send_batch(account, position);
+            }
+        }
     }
 
-    /// Sends the batch that awaits a response, unless it is still being flushed.
-    fn send_batch(&mut self, account: usize) {
+    /// Sends a batch that awaits a response, unless it is still being flushed.
+    fn send_batch(&mut self, account: usize, position: usize) {
         let own = &mut self.accounts[account];
-        let Some(batch) = &own.in_flight else { return };
-        if own.batch_durable_ms > self.now_ms {
+        let outgoing = &mut own.in_flight[position];
+        if outgoing.durable_ms > self.now_ms {
             return;
         }
 
-        let command = Command::Batches(vec![batch.clone()]);
+        let command = Command::Batches(vec![outgoing.batch.clone()]);
         // The first send must follow a flush. Its duration has already passed, so only its effect remains to apply.
-        if own.send_count == 0 {
+        if outgoing.send_count == 0 {
             own.disk.flush();
         }
-        own.send_count += 1;
+        outgoing.send_count += 1;
         self.send_to_leader(account, command);
     }
 
@@ -103,8 +111,8 @@ impl World {
     pub(super) fn poll_soon(&mut self, account: usize) {
         let own = &mut self.accounts[account];
         let is_urgent = own.serving().is_some_and(|serving| serving.wallet.is_urgent());
-        // Only one batch can be in flight.
-        if is_urgent && own.in_flight.is_none() && !own.is_poll_scheduled {
+        // A follow-up can wait for the next regular poll.
+        if is_urgent && own.in_flight.is_empty() && !own.is_poll_scheduled {
             own.is_poll_scheduled = true;
             self.schedule_in_account(account, self.now_ms + 1, AccountEvent::UrgentPoll);
         }
@@ -153,15 +161,14 @@ impl World {
         }
     }
 
-    /// If this is the response to the batch in flight, ends the wait for it, and journals the leases that it opens and
+    /// If this is the response to the oldest batch, ends the wait for it, and journals the leases that it opens and
     /// closes. This must happen before the wallet can spend them.
     fn journal_response(&mut self, account: usize, response: &BatchResponse) {
         let own = &mut self.accounts[account];
-        let is_awaited = own.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
-        if response.verdict != BatchVerdict::Applied || !is_awaited {
-            return;
-        }
-        let Some(batch) = own.in_flight.take() else { return };
+        let is_ended = |oldest: &mut Outgoing| {
+            oldest.batch.sequence == response.sequence && response.verdict == BatchVerdict::Applied
+        };
+        let Some(Outgoing { batch, .. }) = own.in_flight.pop_front_if(is_ended) else { return };
         // This level of detail has no journals.
         if self.config.detail == Detail::Light {
             return;

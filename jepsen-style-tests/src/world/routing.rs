@@ -65,7 +65,7 @@ impl World {
             let bypasses_groups = budgets.iter().any(|budget| {
                 let name = BucketName { budget: budget.id, key: Key::default() };
                 let has_exact_leases = self.config.version == Version::Current;
-                self.global().bypasses_groups(&name, has_exact_leases)
+                self.global().bypasses_groups(&name, &self.nodes[node].region.to_string(), has_exact_leases)
             });
             let group = self.open_group(self.nodes[node].region);
 
@@ -100,6 +100,25 @@ impl World {
             serving.wallet.use_exact_leases();
         }
         serving.wallet.set_node_count(self.nodes.iter().filter(|node| node.is_registered()).count());
+        self.configure_distance(account);
+    }
+
+    /// Enables what spares requests the wait for another region: follow-up batches, and the stock.
+    fn configure_distance(&self, account: usize) {
+        let Account { node, log, .. } = self.accounts[account];
+        let Some(wallet) = self.accounts[account].wallet() else { return };
+        if self.config.version == Version::Format3 {
+            return;
+        }
+        if log != GLOBAL {
+            return wallet.use_regional_exact_leases();
+        }
+        let registered = || self.nodes.iter().filter(|other| other.is_registered());
+        let own_region = registered().filter(|other| other.region == self.nodes[node].region).count();
+        let is_distant = registered().count() > own_region;
+        let allows_stock = self.allows_groups && self.config.groups.is_some();
+        wallet.use_follow_ups(is_distant);
+        wallet.keep_stock(is_distant && own_region == 1 && allows_stock);
     }
 
     /// Opens the accounts that a node wants, and winds down the others.
@@ -198,8 +217,8 @@ impl World {
     /// A node's account with a log, if it is serving and no batch has gone unanswered for too long.
     fn responsive_account(&self, node: usize, log: LogId) -> Option<usize> {
         let account = self.serving_account(node, log)?;
-        let Account { in_flight, batch_created_ms, .. } = &self.accounts[account];
-        let is_stalled = in_flight.is_some() && batch_created_ms + FAILOVER_MS <= self.now_ms;
+        let oldest = self.accounts[account].in_flight.front();
+        let is_stalled = oldest.is_some_and(|oldest| oldest.created_ms + FAILOVER_MS <= self.now_ms);
         if is_stalled { None } else { Some(account) }
     }
 

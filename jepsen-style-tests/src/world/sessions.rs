@@ -131,13 +131,14 @@ impl World {
         }
         // A batch that was sent only once was certainly refused. If it was resent, an earlier copy may have been
         // applied, so its rows must not be reported again.
-        let last = if own.send_count == 1 { LastBatch::Refused } else { LastBatch::Unknown };
-        serving.lost = Some(last);
-        if let Some(batch) = own.in_flight.take()
-            && last == LastBatch::Unknown
-        {
-            self.truth.abandon_batch(own.log, batch);
+        let mut last = LastBatch::Refused;
+        for outgoing in own.in_flight.drain(..) {
+            if outgoing.send_count > 1 && !outgoing.batch.rows.is_empty() {
+                last = LastBatch::Unknown;
+                self.truth.abandon_batch(own.log, outgoing.batch);
+            }
         }
+        serving.lost = Some(last);
 
         if self.config.detail == Detail::Full && self.rng.chance(1, 4) {
             let node = own.node;
@@ -156,9 +157,7 @@ impl World {
         let own = &mut self.accounts[account];
         own.disk.flush();
         own.disk.resume(opened, last);
-        own.last_sequence = 0;
-        own.send_count = 0;
-        own.in_flight = None;
+        own.in_flight.clear();
 
         let AccountState::Serving(serving) = &mut own.state else { return };
         let old = std::mem::replace(&mut serving.session, session);

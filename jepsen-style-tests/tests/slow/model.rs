@@ -49,6 +49,11 @@ fn prefetch() {
 }
 
 #[test]
+fn follow_up() {
+    assert_holds("follow-up", scopes::FOLLOW_UP);
+}
+
+#[test]
 fn crash() {
     assert_holds("crash", scopes::CRASH);
 }

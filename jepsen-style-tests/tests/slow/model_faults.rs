@@ -1,6 +1,6 @@
 //! Checks that the model check can fail: for each planted fault, it finds a shortest path to a violation.
 
-use tollgate_jepsen::model::groups::{self, ReleasedBug};
+use tollgate_jepsen::model::groups::{self, Bug};
 use tollgate_jepsen::model::search::{find_group_violation, find_violation, shortest_violation};
 use tollgate_jepsen::model::{LIMITS_HOLD, Scope, scopes};
 use tollgate_ratelimit::fault::{ALL, PlantedFault};
@@ -22,6 +22,10 @@ const fn scope_of(fault: PlantedFault) -> Scope {
         PlantedFault::RaiseGivesAll => scopes::LIMITS,
         PlantedFault::GrowthUntaken | PlantedFault::EndedTooLate => scopes::GROWING,
         PlantedFault::GrowthForgotten => scopes::GROWING_CRASH,
+        PlantedFault::GapIgnored => scopes::FOLLOW_UP,
+        PlantedFault::StockNeverExpires | PlantedFault::SealedTwice => {
+            panic!("the fault needs a group")
+        }
     }
 }
 
@@ -47,7 +51,7 @@ fn every_planted_fault_violates_a_property() {
     // These faults need streaming rates or real wallets, which only the simulator has.
     let excluded =
         [PlantedFault::EndedTooLate, PlantedFault::LimitByHearsay, PlantedFault::LeaseSizedByLimit];
-    for fault in ALL.into_iter().filter(|fault| !excluded.contains(fault)) {
+    for fault in ALL.into_iter().filter(|fault| !excluded.contains(fault)).chain([PlantedFault::GapIgnored]) {
         let search = shortest_violation(fault, scope_of(fault), MAX_STEPS);
         let search = search.unwrap_or_else(|| panic!("{fault:?} causes no violation in {MAX_STEPS} steps"));
         let violation = &search.discoveries[0];
@@ -86,11 +90,21 @@ fn faults_that_overspend_violate_the_limit_property() {
 /// `model::regional_group` shows that the same scopes have no violation without these bugs.
 #[test]
 fn released_bugs_of_regional_groups_overspend() {
-    for (bug, scope) in
-        [(ReleasedBug::UnboundedGroupTime, "clock ahead"), (ReleasedBug::EarlyDeletion, "reapply")]
-    {
+    for (bug, scope) in [(Bug::UnboundedGroupTime, "clock ahead"), (Bug::EarlyDeletion, "reapply")] {
         let search = find_group_violation(bug, groups::scopes::named(scope), LIMITS_HOLD);
         let Some(violation) = search.discoveries.first() else { panic!("{bug:?} does not overspend") };
         println!("{bug:?}: {} states in {:.1?}: {:?}", search.states, search.elapsed, violation.steps);
+    }
+}
+
+#[test]
+fn planted_faults_of_stocks_and_pairs_overspend() {
+    if !crate::has_planted_faults() {
+        return;
+    }
+    for (fault, scope) in [(PlantedFault::StockNeverExpires, "stock"), (PlantedFault::SealedTwice, "seal")] {
+        let search = find_group_violation(Bug::Planted(fault), groups::scopes::named(scope), LIMITS_HOLD);
+        let Some(violation) = search.discoveries.first() else { panic!("{fault:?} does not overspend") };
+        println!("{fault:?}: {} states in {:.1?}: {:?}", search.states, search.elapsed, violation.steps);
     }
 }

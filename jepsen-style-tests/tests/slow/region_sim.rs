@@ -1,14 +1,17 @@
 //! Runs the region simulator: seeded plans, rate limits over a distance, and the faults of data format 3.
 
 use tollgate_jepsen::region_sim::campaign::Campaign;
-use tollgate_jepsen::region_sim::plan::{BUDGET, Kind, Plan, Traffic};
+use tollgate_jepsen::region_sim::plan::{BUDGET, Burst, Kind, Plan, Traffic};
 use tollgate_jepsen::region_sim::run;
 use tollgate_jepsen::region_sim::small_limits::{KINDS, LIMITS, LOADS, Layout, compare, compare_plan};
 use tollgate_jepsen::world::config::Version;
 use tollgate_jepsen::world::fault::BudgetChange::{Reapply, Remove, Reserve, SetLimit};
 use tollgate_jepsen::world::fault::Fault;
 use tollgate_jepsen::world::fault::NodeFault::Replace;
-use tollgate_jepsen::world::fault::RegionFault::{BootAhead, Crash, Heal, Join, LoseTwo, Partition, Stop};
+use tollgate_jepsen::world::fault::RegionFault::{
+    BootAhead, Crash, Heal, Join, LoseTwo, Partition, Split, Stop,
+};
+use tollgate_ratelimit::fault::{self, PlantedFault};
 
 const DAY_MS: u64 = 86_400_000;
 const WARM_UP_MS: u64 = 26_000;
@@ -330,4 +333,55 @@ fn a_partitioned_region_gets_its_advance_of_a_bypassed_limit_back() {
     let refused = outcome.refused.iter().filter(|one| in_partition.contains(&one.arrived_ms)).count();
     // Without its advance, the region would refuse a third of all requests.
     assert!(refused * 5 < served + refused, "{served} served, {refused} refused");
+}
+
+/// Asserts that `plan` violates `property` with a planted fault, and nothing without it.
+#[track_caller]
+fn assert_detected(planted: PlantedFault, property: &str, plan: &Plan) {
+    assert_eq!(run(plan, Version::Current).err(), None);
+    if crate::has_planted_faults() {
+        fault::plant(Some(planted));
+        let violation = run(plan, Version::Current).err();
+        fault::plant(None);
+        assert_eq!(violation.map(|violation| violation.property), Some(property));
+    }
+}
+
+#[test]
+fn one_member_finishes_a_pair_that_is_split() {
+    let plan = Plan { nodes: [3, 2, 3], ..plan(Kind::Lifetime, 200, &[(20_000, Fault::Region(1, Split))]) };
+    assert_detected(PlantedFault::SealedTwice, "one member finishes a pair", &plan);
+}
+
+#[test]
+fn a_partitioned_group_gives_up_its_stock_of_a_rate() {
+    let faults = [(30_000, Fault::Region(1, Partition)), (140_000, Fault::Region(1, Heal))];
+    let traffic = Traffic { regions: vec![1], interval_us: 10_000_000, is_random: false, duration_ms: 200 };
+    let bursts = [0, 3].map(|node| Burst { at_ms: 130_000, node, requests: 150 }).into();
+    let plan = Plan { traffic, bursts, ..plan(Kind::Rolling(60_000), 120, &faults) };
+    assert_detected(PlantedFault::StockNeverExpires, "never overspent", &plan);
+}
+
+/// The user sends a request every seven seconds, to any node of a region that is far from the leader.
+#[test]
+fn a_returning_user_waits_for_no_other_region() {
+    let limits = [
+        (Kind::Lifetime, 50),
+        (Kind::EveryMinute, 30),
+        (Kind::EverySecond, 5),
+        (Kind::Rolling(1_000), 5),
+        (Kind::Rolling(60_000), 30),
+    ];
+    for (kind, limit) in limits {
+        for nodes in 1..=3 {
+            let traffic =
+                Traffic { regions: vec![1], interval_us: 7_000_000, is_random: false, duration_ms: 200 };
+            let plan = Plan { nodes: [nodes; 3], traffic, ..Plan::healthy(kind, limit) };
+            let outcome = run(&plan, Version::Current).expect("no property is violated");
+
+            let longest_ms = outcome.admitted[1..].iter().map(|admission| admission.wait_ms).max();
+            assert!(longest_ms < Some(plan.latency_ms), "{kind:?}, {nodes} nodes: {outcome:?}");
+            assert_eq!(outcome.refused, []);
+        }
+    }
 }

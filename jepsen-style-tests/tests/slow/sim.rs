@@ -145,3 +145,14 @@ fn every_planted_fault_is_detected() {
         assert!(!result.failed.is_empty(), "{fault:?} was not detected within {max_seeds} seeds");
     }
 }
+
+#[test]
+fn a_batch_that_overtakes_another_is_detected() {
+    if !crate::has_planted_faults() {
+        return;
+    }
+    let fault = Some(PlantedFault::GapIgnored);
+    let violates =
+        |seed| run(&Plan::new(Cluster::Combined, seed, EVENTS), fault, Tracing::Off).violation.is_some();
+    assert!(COMBINED_SEEDS.into_iter().any(violates));
+}

@@ -79,9 +79,13 @@ pub const FIRST_SYNC: u32 = 9;
 pub const TOP_UPS: u32 = 10;
 /// Key changes do not count towards the limits of other revisions.
 pub const SEPARATE_REVISION_LIMITS: u32 = 10;
+/// A wallet can have several batches in flight.
+pub const BATCHES_IN_FLIGHT: u32 = 10;
+/// Regional groups keep a stock, and two nodes can form one.
+pub const REGIONAL_STOCK: u32 = 10;
 
 /// Each old rule of the quota state, and the format that replaces it.
-const OLD_QUOTA_RULES: [(OldRule, u32); 8] = [
+const OLD_QUOTA_RULES: [(OldRule, u32); 10] = [
     (OldRule::ResizeKeepsContent, RESIZING),
     (OldRule::FewBudgets, LARGE_LIMITS),
     (OldRule::DemandRecomputesAllAdvances, LARGE_LIMITS),
@@ -90,6 +94,8 @@ const OLD_QUOTA_RULES: [(OldRule, u32); 8] = [
     (OldRule::SharedSessionsNotRenewed, SHARED_SESSIONS),
     (OldRule::MarginsNotLast, MARGINS_LAST),
     (OldRule::TopUpsNotKept, TOP_UPS),
+    (OldRule::OneBatchInFlight, BATCHES_IN_FLIGHT),
+    (OldRule::NoRegionalStock, REGIONAL_STOCK),
 ];
 
 /// How a quota state applies the commands of a log in `format`.

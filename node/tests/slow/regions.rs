@@ -59,6 +59,10 @@ async fn wait_for_us_region(cluster: &Cluster, predicate: impl Fn(&Value) -> boo
     }
 }
 
+fn is_open_pair(region: &Value) -> bool {
+    region["quota"] == "open" && region["quota_voters"].as_array().is_some_and(|voters| voters.len() == 2)
+}
+
 async fn readiness(cluster: &Cluster, index: usize) -> u16 {
     node(cluster, index).admin.send(&TestRequest::get("/readyz")).await.status
 }
@@ -105,7 +109,7 @@ async fn command(cluster: &Cluster, index: usize, arguments: &[&str]) -> (i32, S
 }
 
 #[tokio::test]
-async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() {
+async fn a_region_serves_while_isolated_and_becomes_a_pair_when_it_shrinks() {
     let (_mock_provider, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     spend(&cluster, &[1, 0, 2, 3], "alice", LIMIT).await;
@@ -136,7 +140,7 @@ async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() 
     assert_eq!(command(&cluster, 3, &["node", "leave"]).await.0, 0);
     // If the node does not leave, its log has the reason.
     cluster.nodes[3].as_mut().unwrap().process.announced("left the cluster permanently; ").await;
-    wait_for_us_region(&cluster, |region| region["quota"].is_null() && region["nodes"] == 2).await;
+    wait_for_us_region(&cluster, |region| is_open_pair(region) && region["nodes"] == 2).await;
     spend(&cluster, &[1, 2], "carol", LIMIT - ADVANCE).await;
     assert_refused(&cluster, 0, "carol", 429).await;
     assert_eq!(node(&cluster, 0).ledger_row("sim", 3 * LIMIT).await["requests"], 3 * LIMIT);
@@ -174,6 +178,54 @@ async fn a_regional_group_replaces_a_voter_and_its_nodes_survive_its_loss() {
     assert_eq!(command(&cluster, 0, &["region", "release", "us"]).await.0, 0);
     spend(&cluster, &[4], "bob", ADVANCE).await;
     assert_refused(&cluster, 0, "bob", 429).await;
+}
+
+#[tokio::test]
+async fn the_survivor_of_a_pair_returns_its_quota() {
+    for (lost, survivor) in [(1, 2), (2, 1)] {
+        let (_mock_provider, mut cluster) = start(&["eu", "us", "us"], "").await;
+        wait_for_lease_source(&cluster, &[1, 2], "region").await;
+        spend(&cluster, &[survivor], "alice", 3).await;
+
+        cluster.kill(lost);
+        spend(&cluster, &[survivor], "bob", 1).await;
+        wait_for_us_region(&cluster, |region| region["quota"].is_null()).await;
+        spend(&cluster, &[0], "alice", LIMIT - 3).await;
+        assert_refused(&cluster, survivor, "alice", 429).await;
+        assert_eq!(node(&cluster, 0).ledger_row("sim", LIMIT + 1).await["requests"], LIMIT + 1);
+
+        cluster.restart(lost).await;
+        wait_for_us_region(&cluster, is_open_pair).await;
+        assert_refused(&cluster, lost, "alice", 429).await;
+    }
+}
+
+#[tokio::test]
+async fn a_pair_serves_for_thirty_seconds_of_a_partition_and_no_longer() {
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2], "region").await;
+    cluster.kill(0);
+    let validity = tokio::time::sleep(Duration::from_secs(30));
+    spend(&cluster, &[1, 2], "alice", 2).await;
+
+    validity.await;
+    for index in [1, 2] {
+        assert_eq!(node(&cluster, index).send(&chat("alice")).await.status, 503);
+    }
+    cluster.restart(0).await;
+    spend(&cluster, &[1, 2], "alice", 2).await;
+}
+
+#[tokio::test]
+async fn a_pair_gets_a_third_voter_when_its_region_grows() {
+    let (_mock_provider, mut cluster) = start(&["eu", "us", "us"], "").await;
+    wait_for_us_region(&cluster, is_open_pair).await;
+    cluster.regions.push("us");
+    cluster.add().await;
+    let is_complete = |region: &Value| !region["quota_voters"][2].is_null();
+    let region = wait_for_us_region(&cluster, is_complete).await;
+    assert_eq!(region["quota"], "open");
+    wait_for_us_region(&cluster, |region| region["alone_s"].as_u64() > Some(3_600)).await;
 }
 
 #[tokio::test]
@@ -238,12 +290,12 @@ async fn start_with_rate_limit(terms: &str) -> (MockProvider, Cluster) {
     (mock_provider, cluster)
 }
 
-/// Sends alice's requests to the group's nodes until they bypass the group. Returns how many were served.
-async fn send_until_bypassed(cluster: &Cluster) -> u64 {
+/// Sends alice's requests to these nodes until they bypass the group. Returns how many were served.
+async fn send_until_bypassed(cluster: &Cluster, indexes: [usize; 6]) -> u64 {
     // Each client has its own pace, so that requests arrive while others are waiting.
     let request = chat("alice");
     let is_bypassed = Cell::new(false);
-    let clients = [1, 2, 3, 1, 2, 3].map(async |index| {
+    let clients = indexes.map(async |index| {
         let mut served = 0;
         while !is_bypassed.get() {
             served += u64::from(node(cluster, index).send(&request).await.status == 200);
@@ -260,9 +312,9 @@ async fn send_until_bypassed(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test]
-async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
+async fn a_small_rate_limit_bypasses_the_group_for_a_user_who_is_busy_in_two_regions() {
     let (_mock_provider, mut cluster) = start_with_rate_limit("limit: 3, window: {rolling: 1s}").await;
-    let served = send_until_bypassed(&cluster).await;
+    let served = send_until_bypassed(&cluster, [0, 1, 2, 3, 0, 1]).await;
 
     // The group cannot refill what it reports before it notices the partition.
     cluster.kill(0);
@@ -275,7 +327,7 @@ async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
 #[tokio::test]
 async fn a_limit_per_second_bypasses_a_group_that_has_more_busy_nodes_than_it_has_requests() {
     let (_mock_provider, cluster) = start_with_rate_limit("limit: 2, window: {every: second}").await;
-    let mut served = send_until_bypassed(&cluster).await;
+    let mut served = send_until_bypassed(&cluster, [1, 2, 3, 1, 2, 3]).await;
 
     for index in [1, 2, 3] {
         until("the node to serve a request", async || {

@@ -187,13 +187,15 @@ pub enum CheckpointEntry {
         /// The accumulated usage.
         row: Row,
     },
-    /// A row of the last batch, which has not been acknowledged.
+    /// A row of a batch that has not been acknowledged.
     InFlight {
         /// The row key.
         key: RowKey,
         /// The accumulated usage.
         row: Row,
     },
+    /// The number of the batch that has the rows in flight, if it is not the last one. Since data format 10.
+    RowsSentIn(u64),
 }
 
 impl Spent {

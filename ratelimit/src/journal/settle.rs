@@ -6,7 +6,7 @@
 //! sequence number always has the same contents. If n is the last batch in the journal:
 //!
 //! ```text
-//! n      the rows that it had, sent again only if the quota state has not applied it
+//! … n    the batches in flight with the rows that they had, sent again only if the quota state has not applied them
 //! n + 1  empty, because the old session may have used this number in a record that the crash lost
 //! n + 2… all other rows, and the spend that had no lease
 //! ```
@@ -19,11 +19,12 @@ use std::sync::Arc;
 
 use super::record::{FundingSource, Spent};
 use super::replay::Replayed;
+use super::state::JournalState;
 use super::sums::{merge, sorted};
 use crate::budget::BucketName;
 use crate::fault::{self, PlantedFault};
 use crate::quota_state::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
-use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
+use crate::quota_state::limits::{MAX_BATCH_ROWS, MAX_BATCHES_IN_FLIGHT, MAX_ITEMS};
 use crate::quota_state::outcome::{LeaseRecord, UnfinishedSession};
 use crate::quota_state::rows::{Row, RowKey};
 use crate::unit::Amount;
@@ -82,14 +83,14 @@ pub fn settle_previous_session(
         }
     }
 
-    // `contents` begins with batch n and has at least two entries.
-    let last_planned = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
+    let first_in_flight = first_in_flight(&replayed.state);
+    let last_planned = first_in_flight.saturating_add(contents.len() as u64 - 1);
     // An earlier attempt at recovery can have sent batches up to `last_planned`. If the quota state has applied even
     // later ones, the end of the journal must be missing.
     let complete = replayed.complete && unfinished.last_sequence <= last_planned;
     let LeaseReport { items, forfeited } = report_leases(unfinished, replayed, complete);
 
-    let numbered = (replayed.state.sent..).zip(contents);
+    let numbered = (first_in_flight..).zip(contents);
     let unapplied = numbered.filter(|(sequence, _)| *sequence >= next_sequence).collect();
     // Lease items start at batch n + 2, or at the next unapplied batch if that is later.
     let first_with_leases = next_sequence.max(replayed.state.sent.saturating_add(FIXED_BATCHES));
@@ -135,19 +136,29 @@ struct BatchContent {
     unleased: Vec<Item>,
 }
 
-/// The contents of batches n and later, without lease items.
+/// The oldest batch that may still have been in flight, or else the last batch.
+fn first_in_flight(state: &JournalState) -> u64 {
+    let oldest_possible = state.sent.saturating_sub(MAX_BATCHES_IN_FLIGHT as u64 - 1);
+    state.reported.saturating_add(1).clamp(oldest_possible, state.sent)
+}
+
+/// The contents of the batches from `first_in_flight` on, without lease items.
 fn batch_contents(replayed: &Replayed, next_sequence: u64) -> Vec<BatchContent> {
     let state = &replayed.state;
     let to_owned = |rows: Vec<(&Arc<RowKey>, &Row)>| {
         rows.into_iter().map(|(key, row)| ((**key).clone(), *row)).collect::<Vec<_>>()
     };
-    let batch_n = BatchContent { rows: to_owned(sorted(&state.in_flight)), unleased: Vec::new() };
-    let empty_batch = BatchContent::default();
-    let mut contents = vec![batch_n, empty_batch];
+    let mut contents = Vec::new();
+    for sequence in first_in_flight(state)..=state.sent {
+        let has_rows = sequence == state.rows_sequence();
+        let rows = if has_rows { to_owned(sorted(&state.in_flight)) } else { Vec::new() };
+        contents.push(BatchContent { rows, unleased: Vec::new() });
+    }
+    contents.push(BatchContent::default());
 
     let mut rows = state.rows.clone();
     // A deliberate bug, which only the simulator switches on.
-    if next_sequence > state.sent && fault::planted(PlantedFault::RowsSentTwice) {
+    if next_sequence > state.rows_sequence() && fault::planted(PlantedFault::RowsSentTwice) {
         merge(&mut rows, &state.in_flight);
     }
     // A request that never settled is recorded with its max usage, and marked as unknown.

@@ -34,9 +34,12 @@ pub struct JournalState {
     pub(super) unleased: BTreeSet<u64>,
     /// Settled rows that have not been sent in a batch.
     pub(super) rows: RowsByKey,
-    /// Sequence number of the last batch sent. `in_flight` holds its rows until it is acknowledged.
+    /// Sequence number of the last batch sent.
     pub(super) sent: u64,
+    /// The rows that are sent and not acknowledged. Of the batches in flight, only one has rows.
     pub(super) in_flight: RowsByKey,
+    /// The number of batches that were sent after that one.
+    pub(super) sent_after_rows: u64,
     /// Sequence number of the last batch that the quota state acknowledged.
     pub(super) reported: u64,
 }
@@ -55,7 +58,7 @@ pub(super) enum Phase {
     Clean,
 }
 
-/// What happened to the last batch of a session that the quota state has closed.
+/// What happened to the last batch with rows of a session that the quota state has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastBatch {
     /// The batch was sent once and refused because the session is unknown. Its rows are reported again.
@@ -190,6 +193,11 @@ impl JournalState {
         self.open.len()
     }
 
+    /// The sequence number of the batch that has the rows in flight, or else of the last batch.
+    pub(super) const fn rows_sequence(&self) -> u64 {
+        self.sent.saturating_sub(self.sent_after_rows)
+    }
+
     /// The state as checkpoint entries.
     pub fn entries(&self) -> Vec<CheckpointEntry> {
         // The two extra entries are `Opened` and `Batches`.
@@ -197,6 +205,9 @@ impl JournalState {
         let mut entries = Vec::with_capacity(count);
         entries.push(CheckpointEntry::Opened(self.opened));
         entries.push(CheckpointEntry::Batches { sent: self.sent, reported: self.reported });
+        if self.sent_after_rows > 0 {
+            entries.push(CheckpointEntry::RowsSentIn(self.rows_sequence()));
+        }
         for (source, spent) in sorted(&self.spent) {
             entries.push(CheckpointEntry::Spent(Portion { source: source.clone(), spent: *spent }));
         }
@@ -293,6 +304,12 @@ impl JournalState {
             return Err(RecordOrderError::TooManyRows { sequence });
         }
 
+        if sequence == next && rows.is_empty() && !self.in_flight.is_empty() {
+            self.sent = sequence;
+            self.sent_after_rows += 1;
+            return Ok(());
+        }
+
         let mut batch = RowsByKey::default();
         for (key, row) in rows {
             // Reuse the key's allocation if the row is known.
@@ -316,6 +333,7 @@ impl JournalState {
         }
         self.sent = sequence;
         self.in_flight = batch;
+        self.sent_after_rows = 0;
         Ok(())
     }
 
@@ -324,8 +342,9 @@ impl JournalState {
         if sequence > self.sent {
             return Err(RecordOrderError::Sequence { expected: self.sent, got: sequence });
         }
-        if sequence == self.sent {
+        if sequence >= self.rows_sequence() {
             self.in_flight = RowsByKey::default();
+            self.sent_after_rows = 0;
         }
         self.reported = self.reported.max(sequence);
         Ok(())
@@ -352,6 +371,9 @@ impl JournalState {
             }
             CheckpointEntry::InFlight { key, row } => {
                 self.in_flight.insert(Arc::new(key), row);
+            }
+            CheckpointEntry::RowsSentIn(sequence) => {
+                self.sent_after_rows = self.sent.saturating_sub(sequence);
             }
         }
     }

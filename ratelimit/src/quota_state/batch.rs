@@ -9,7 +9,8 @@ use super::QuotaState;
 use super::accounts::{BucketIndex, LeaseIndex, Recall};
 use super::command::{Batch, Item, Keep, SessionId, Target};
 use super::grant::GrantRequest;
-use super::limits::{MAX_BATCH_ROWS, MAX_ITEMS, MAX_LEASES};
+use super::legacy::OldRule;
+use super::limits::{MAX_BATCH_ROWS, MAX_BATCHES_IN_FLIGHT, MAX_ITEMS, MAX_LEASES};
 use super::outcome::{BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, Rejected};
 use super::session::SessionStatus;
 use super::shares::ShareDemand;
@@ -44,10 +45,12 @@ impl QuotaState {
         }
 
         let expected = session.last_sequence + 1;
-        if batch.sequence != expected && !fault::planted(PlantedFault::SequenceUnchecked) {
-            return match &session.last_response {
-                Some(last) if last.sequence == batch.sequence => last.clone(),
-                Some(_) | None => respond(BatchVerdict::OutOfSequence { expected }, Vec::new()),
+        let is_unchecked = fault::planted(PlantedFault::SequenceUnchecked)
+            || (batch.sequence > expected && fault::planted(PlantedFault::GapIgnored));
+        if batch.sequence != expected && !is_unchecked {
+            return match session.response_to(batch.sequence) {
+                Some(stored) => stored.clone(),
+                None => respond(BatchVerdict::OutOfSequence { expected }, Vec::new()),
             };
         }
 
@@ -66,9 +69,11 @@ impl QuotaState {
             BatchResponse { session: batch.session, sequence: batch.sequence, at: self.now, verdict, items };
 
         let now = self.now;
+        let has_one_in_flight = self.is_regional() || self.behavior.has(OldRule::OneBatchInFlight);
+        let in_flight = if has_one_in_flight { 1 } else { MAX_BATCHES_IN_FLIGHT };
         if let Some(session) = self.sessions.get_mut(&batch.session) {
             session.last_sequence = batch.sequence;
-            session.last_response = Some(response.clone());
+            session.store_response(response.clone(), in_flight);
             session.last_seen_at = now;
             session.status = session.status.after_batch();
         }
@@ -86,6 +91,7 @@ impl QuotaState {
             Ok(lease) => lease,
             Err(rejected) => return ItemResponse::Rejected(rejected),
         };
+        let answers_recall = matches!(self.accounts[lease].recall, Recall::Requested(_));
         self.apply_totals(lease, item);
         // The lease becomes a share if the item wants a share size above 0, and an ordinary lease otherwise. The demand
         // is that of one node.
@@ -108,6 +114,9 @@ impl QuotaState {
         };
         // What the item has returned may be enough for a session that was denied earlier.
         self.notify_denied(bucket, notifications);
+        if answers_recall {
+            self.end_local_recall(bucket, notifications);
+        }
         response
     }
 
@@ -202,7 +211,8 @@ impl QuotaState {
     /// gained nothing in the meantime.
     pub(super) fn refill(&mut self, bucket: BucketIndex) {
         if self.is_regional() {
-            return self.refill_borrowed(bucket); // A regional group refills by its own rules.
+            self.refill_borrowed(bucket); // A regional group refills by its own rules.
+            return self.return_expired_stock(bucket);
         }
         self.refill_until(bucket, self.now);
     }
@@ -231,6 +241,7 @@ impl QuotaState {
         self.spend_reserved(lease, amount);
         if amount > 0 {
             self.touch_shared_session(self.accounts[lease].bucket);
+            self.extend_stock(self.accounts[lease].bucket, 0);
         }
     }
 

@@ -38,6 +38,11 @@ impl GrantRequest {
         let is_exact = matches!(item.keep, Keep::Exact { .. });
         Self { want: item.want, need: item.need, idle: item.idle, is_exact }
     }
+
+    /// What the waiting request reserves, or 0 if none is waiting.
+    pub(super) const fn size(self) -> Amount {
+        if self.need == 0 { 0 } else { self.need.saturating_add(self.idle) }
+    }
 }
 
 /// What could still become available to a lease that was denied.
@@ -82,6 +87,7 @@ impl QuotaState {
                 if request.need > 0 {
                     // The waiting request is served, so shares and groups no longer have to leave room for it.
                     self.set_need(lease_index, 0);
+                    self.end_crowding(bucket);
                 }
                 self.accounts.add_grant(lease_index, amount);
                 Verdict::Granted
@@ -150,6 +156,7 @@ impl QuotaState {
         self.refill(bucket);
         if self.is_regional() {
             self.mark_used(bucket);
+            self.extend_stock(bucket, request.size());
             // A group counts every session as a holder, which makes grants smaller. The group has only a part of the
             // bucket, so it can less afford unused leases, and asking again within the region is cheap.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));

@@ -32,6 +32,11 @@ pub enum OldRule {
     /// Top-ups are inferred from the log of adjustments, and the suffix of an adjustment's ID counts towards its
     /// length.
     TopUpsNotKept,
+    /// A session has one batch in flight, so only its last response is stored.
+    OneBatchInFlight,
+    /// A regional group has three voters and one report in flight. It keeps no stock, and has no advance on a bucket
+    /// with a lower override.
+    NoRegionalStock,
 }
 
 /// The old rules that a quota state follows. Snapshots do not store it.
@@ -72,6 +77,11 @@ impl QuotaState {
     /// and the notice `Rules` in a regional one.
     pub(super) const fn follows_format_3(&self) -> bool {
         self.rules.is_none()
+    }
+
+    /// Whether this global quota state lends stock. A regional one learns of that from the notice `KeepStock`.
+    pub(super) const fn lends_stock(&self) -> bool {
+        !self.follows_format_3() && !self.behavior.has(OldRule::NoRegionalStock)
     }
 
     /// Fits a rolling bucket to its new capacity under [`OldRule::ResizeKeepsContent`]. The bucket keeps its unspent

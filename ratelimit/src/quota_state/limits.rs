@@ -12,6 +12,8 @@ pub const MAX_SESSIONS: usize = if cfg!(test) { 100 } else { 4_096 };
 pub const MAX_NODES: usize = 1_000_000;
 /// Max items per batch.
 pub const MAX_ITEMS: usize = 4_096;
+/// Max batches that a session has in flight.
+pub const MAX_BATCHES_IN_FLIGHT: usize = 8;
 /// Max rows per batch.
 pub const MAX_BATCH_ROWS: usize = 4_096;
 /// Max adjustments kept in the history. The oldest are dropped.

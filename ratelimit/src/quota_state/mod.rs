@@ -122,6 +122,7 @@ impl QuotaState {
         // Whether a regional group counts as disconnected depends on the time, which has just advanced.
         self.detect_disconnected();
         let mut notifications = Vec::new();
+        self.detect_expired_stock(&mut notifications);
         let outcome = match command {
             Command::Batches(batches) => self.apply_batches(batches, &mut notifications),
             Command::SetBudget(budget) => self.set_budget(budget, None, &mut notifications),
@@ -192,7 +193,9 @@ impl QuotaState {
     }
 
     fn apply_batches(&mut self, batches: &[Batch], notifications: &mut Vec<LeaseNotification>) -> Outcome {
-        Outcome::Answers(batches.iter().map(|batch| self.apply_batch(batch, notifications)).collect())
+        let responses = batches.iter().map(|batch| self.apply_batch(batch, notifications)).collect();
+        self.draft_urgent_report();
+        Outcome::Answers(responses)
     }
 
     /// Adds usage to a row. A future hour means that the node's clock is ahead, so the current hour is used instead.

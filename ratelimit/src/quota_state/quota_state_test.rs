@@ -1,6 +1,7 @@
 //! Step-by-step quota state tests. Each table row holds a command, its response and the reason.
 
 use super::command::{Batch, BucketAdjustment, Item, Keep, LeaseId, Target};
+use super::limits::MAX_BATCHES_IN_FLIGHT;
 use super::outcome::{
     BatchResponse, BatchVerdict, Field, ItemResponse, LeaseState, NotificationReason, Rejected, Verdict,
 };
@@ -246,13 +247,16 @@ fn a_batch_is_applied_once() {
     assert_eq!(harness.batch(5, batch(1)), first, "the same answer, with its old time");
     assert_eq!(harness.batch(6, batch(3)).verdict, BatchVerdict::OutOfSequence { expected: 2 });
     assert_eq!(harness.batch(6, batch(2)).verdict, BatchVerdict::Applied);
-    assert_eq!(
-        harness.batch(7, batch(1)).verdict,
-        BatchVerdict::OutOfSequence { expected: 3 },
-        "long answered"
-    );
+    assert_eq!(harness.batch(7, batch(1)), first, "it may still be in flight");
+
+    let last = MAX_BATCHES_IN_FLIGHT as u64 + 1;
+    for sequence in 3..=last {
+        assert_eq!(harness.batch(7, batch(sequence)).verdict, BatchVerdict::Applied);
+    }
+    let long_answered = harness.batch(7, batch(1));
+    assert_eq!(long_answered.verdict, BatchVerdict::OutOfSequence { expected: last + 1 });
     let requests: u64 = harness.quota_state.rows().rows().map(|(_, row)| row.requests).sum();
-    assert_eq!(requests, 2);
+    assert_eq!(requests, last);
     let stranger = Batch { session: SessionId(9), sequence: 1, ..Batch::default() };
     assert_eq!(harness.batch(8, stranger).verdict, BatchVerdict::NoSession);
 }

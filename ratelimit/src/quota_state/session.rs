@@ -4,6 +4,8 @@
 //! *outstanding*, that is, neither spent nor free, until they are reported or *forfeited*, which counts them as spent.
 //! An operator can *forget* a node that is gone for good, which forfeits its leases.
 
+use std::collections::VecDeque;
+
 use serde::{Deserialize, Serialize};
 
 use super::QuotaState;
@@ -41,6 +43,10 @@ pub(crate) struct Session {
     pub(crate) last_response: Option<BatchResponse>,
     pub(crate) last_seen_at: Timestamp,
     pub(crate) status: SessionStatus,
+    /// The responses before `last_response` whose batches may still be in flight, oldest first. Stored in a snapshot
+    /// section of their own.
+    #[serde(skip)]
+    pub(crate) earlier_responses: VecDeque<BatchResponse>,
 }
 
 /// What a session is allowed to do.
@@ -76,6 +82,18 @@ pub(super) fn is_superseded(session: Option<&Session>) -> bool {
 }
 
 impl Session {
+    /// The stored response to a batch.
+    pub(super) fn response_to(&self, sequence: u64) -> Option<&BatchResponse> {
+        self.last_response.iter().chain(&self.earlier_responses).find(|stored| stored.sequence == sequence)
+    }
+
+    /// Stores a response, and keeps as many as the session can have batches `in_flight`.
+    pub(super) fn store_response(&mut self, response: BatchResponse, in_flight: usize) {
+        self.earlier_responses.extend(self.last_response.replace(response));
+        let outdated = self.earlier_responses.len().saturating_sub(in_flight - 1);
+        self.earlier_responses.drain(..outdated);
+    }
+
     /// Whether this is the live session of the given process.
     fn is_live_for(&self, node: NodeId, incarnation: u64) -> bool {
         let is_live = matches!(self.status, SessionStatus::Active | SessionStatus::Fenced);
@@ -148,6 +166,7 @@ impl QuotaState {
             last_response: None,
             last_seen_at: self.now,
             status: SessionStatus::Active,
+            earlier_responses: VecDeque::new(),
         };
         self.sessions.insert(session, fresh);
         session
@@ -207,6 +226,7 @@ impl QuotaState {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.status = SessionStatus::Forgotten;
             session.last_response = None;
+            session.earlier_responses.clear();
         }
     }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::accounts::{Accounts, Violation};
 use super::command::{NodeId, SessionId};
-use super::regions::{Borrower, Group, Lender, Reserves};
+use super::regions::{Borrower, Group, GroupExtension, Lender, Reserves};
 use super::role::Role;
 use super::{QuotaState, Timestamp};
 use crate::budget::BudgetId;
@@ -51,6 +51,10 @@ const EXCESS: u8 = 24;
 /// Since data format 9.
 const FORFEITS: u8 = 25;
 const TIMELINE: u8 = 26;
+/// Since data format 10.
+const EARLIER_RESPONSES: u8 = 28;
+const GROUP_EXTENSIONS: u8 = 29;
+const BORROWER_EXTENSION: u8 = 30;
 
 /// The size of the pieces into which a single value is split.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -96,7 +100,10 @@ impl QuotaStateRestorer {
     /// Restores a chunk of one of the quota state's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         // These sections are single values. Their bytes are collected here and decoded in `finish`.
-        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) || (EXCESS..=TIMELINE).contains(&chunk.section) {
+        if matches!(
+            chunk.section,
+            REGIONS..=EXEMPTIONS | EXCESS..=TIMELINE | EARLIER_RESPONSES..=BORROWER_EXTENSION
+        ) {
             let encoded = self.values.entry(chunk.section).or_default();
             encoded.extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
@@ -119,6 +126,7 @@ impl QuotaStateRestorer {
             Some(borrower) if lender == Lender::new() => Role::Borrower(Box::new(borrower.into_owned())),
             Some(_) => return Err(Violation("a regional quota state has groups of its own".to_owned())),
         };
+        quota_state.restore_extensions(&values)?;
         quota_state.reserves = reserves.into_owned();
         quota_state.rules = read_value(&values, RULES)?;
         quota_state.shares = read_value(&values, SHARES)?;
@@ -195,7 +203,36 @@ impl QuotaState {
         write_value(out, EXCESS, excess)?;
         write_value(out, FORFEITS, forfeits)?;
         write_value(out, TIMELINE, timeline)?;
+        self.write_extensions(out)?;
         rows.write(out)
+    }
+
+    /// Writes the fields that were added to sessions, groups and the borrower after their sections were released.
+    fn write_extensions<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
+        let responses = self.sessions.iter().map(|(id, session)| (id, &session.earlier_responses));
+        let responses: Vec<_> = responses.filter(|(_, earlier)| !earlier.is_empty()).collect();
+        write_value(out, EARLIER_RESPONSES, &responses)?;
+        let groups = self.groups().iter().map(|(id, group)| (id, &group.extension));
+        let groups: Vec<_> =
+            groups.filter(|(_, extension)| **extension != GroupExtension::default()).collect();
+        write_value(out, GROUP_EXTENSIONS, &groups)?;
+        let borrower = self.borrower().and_then(|borrower| borrower.extension.as_ref());
+        write_value(out, BORROWER_EXTENSION, &borrower)
+    }
+
+    fn restore_extensions(&mut self, values: &BTreeMap<u8, Vec<u8>>) -> Result<(), Violation> {
+        let missing = |owner: &str| Violation(format!("the snapshot extends a missing {owner}"));
+        for (id, responses) in read_value::<Vec<(SessionId, _)>>(values, EARLIER_RESPONSES)? {
+            self.sessions.get_mut(&id).ok_or_else(|| missing("session"))?.earlier_responses = responses;
+        }
+        for (id, extension) in read_value::<Vec<(SessionId, _)>>(values, GROUP_EXTENSIONS)? {
+            let group = self.role.as_lender_mut().and_then(|lender| lender.groups.get_mut(&id));
+            group.ok_or_else(|| missing("group"))?.extension = extension;
+        }
+        if let Some(extension) = read_value(values, BORROWER_EXTENSION)? {
+            self.role.as_borrower_mut().ok_or_else(|| missing("borrower"))?.extension = Some(extension);
+        }
+        Ok(())
     }
 
     /// Restores a quota state from a snapshot that contains nothing else. See [`QuotaState::new`] for `seed`.

@@ -21,6 +21,8 @@ impl QuotaState {
     pub(super) fn tick(&mut self, notifications: &mut Vec<LeaseNotification>) -> Outcome {
         self.fence_silent();
         self.expire_lost_groups();
+        self.expire_lent_stock();
+        self.check_stocks(notifications);
         self.expire_forfeits();
         self.timeline.expire(self.now);
         self.jobs.expire(self.now);

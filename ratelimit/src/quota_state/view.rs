@@ -5,7 +5,7 @@
 
 use std::ops::{Bound, Range};
 
-use super::accounts::{Bucket, BucketIndex, BudgetEntry, LeaseIndex, Recall};
+use super::accounts::{Bucket, BucketIndex, BudgetEntry, LeaseIndex, Recall, base_capacity};
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
 use super::rows::Rows;
@@ -165,18 +165,23 @@ impl QuotaState {
         // This moves from `outstanding` to `free`: what regional groups hold but have not leased to a node, minus the
         // advances of unresponsive groups, which may have been spent. It can be negative.
         let in_groups = self.left_in_groups(bucket_index);
+        // The bucket is refilled in place of an expired stock, so that amount is no longer a part of it.
+        let expired = i128::from(self.expired_stock(bucket_index));
+        let missing = i128::from(base_capacity(rule)) - bucket.unspent(rule) + expired;
+        let missing = Amount::try_from(missing).unwrap_or(0);
         BucketView {
             name: bucket.name(),
             window: bucket.window,
             limit: BucketLimit::of(rule),
-            allowed: bucket.allowed(rule),
+            allowed: bucket.allowed(rule) - expired,
             spent: bucket.spent(),
             forfeited: self.accounts.forfeited_in(bucket_index),
-            outstanding: Amount::try_from(i128::from(bucket.outstanding()) - in_groups).unwrap_or(0),
+            outstanding: Amount::try_from(i128::from(bucket.outstanding()) - in_groups - expired)
+                .unwrap_or(0),
             free: bucket.free(rule) + in_groups,
             adjusted: bucket.adjusted(),
-            missing: bucket.missing(rule),
-            full_at: bucket.full_at(rule, now),
+            missing,
+            full_at: bucket.available_at(rule, now, missing),
         }
     }
 

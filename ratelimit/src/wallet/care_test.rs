@@ -22,6 +22,7 @@ fn terms(enforcement: Enforcement) -> Terms {
         refill: crate::window::Refill::Rarely,
         idle_ms: None,
         has_slots: false,
+        stock_ms: None,
     }
 }
 

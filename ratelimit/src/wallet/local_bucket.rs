@@ -11,12 +11,14 @@ use super::balance::{Balance, Paid, Taken, Usable};
 use super::denial::{DenialQuery, Denials, Denied};
 use super::expected_growth::StreamDemand;
 use super::lease_use::LeaseUse;
+use super::refill_queue::RefillQueue;
 use super::refused::RefusalReason;
 use super::shared::SharedState;
 use super::sync::{AtomicBool, AtomicU64, Ordering, Swap};
 use crate::budget::{BucketName, Budget, Enforcement};
 use crate::fault::{self, PlantedFault};
 use crate::quota_state::command::LeaseId;
+use crate::stock::stock_ms;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT, Unit};
 use crate::window::{Refill, is_divisible};
@@ -36,6 +38,8 @@ pub struct Terms {
     pub idle_ms: Option<u64>,
     /// Whether the budget limits concurrency.
     pub has_slots: bool,
+    /// How long a region keeps a stock of a bucket after its last use, if at all.
+    pub stock_ms: Option<u64>,
 }
 
 impl Terms {
@@ -49,6 +53,7 @@ impl Terms {
             refill: Refill::of(budget),
             idle_ms: budget.idle_ms(),
             has_slots: budget.has_slots(),
+            stock_ms: stock_ms(budget),
         }
     }
 
@@ -136,8 +141,7 @@ pub struct LocalBucket {
     is_denied: AtomicBool,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
-    /// The number of [`RefillWaiter`](super::RefillWaiter)s.
-    pub(super) refill_waiters: AtomicU64,
+    pub(super) refill_queue: RefillQueue,
     /// What running streams are expected to add to their reservations.
     pub(super) streams: StreamDemand,
 }
@@ -165,7 +169,7 @@ impl LocalBucket {
                 denials: Mutex::default(),
                 is_denied: AtomicBool::new(false),
                 wanted: AtomicU64::new(0),
-                refill_waiters: AtomicU64::new(0),
+                refill_queue: RefillQueue::default(),
                 streams: StreamDemand::new(),
             }
         })

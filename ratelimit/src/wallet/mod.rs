@@ -92,7 +92,7 @@ use std::sync::Arc;
 pub use balance::Paid;
 pub use expected_growth::ExpectedGrowth;
 pub use local_bucket::{LocalBucket, Portion, Terms};
-pub use refill_queue::{RefillWait, RefillWaiter};
+pub use refill_queue::{RefillBalance, RefillWait, RefillWaiter};
 pub use refused::{RefusalReason, Refused};
 pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
 pub use reservation::{PaidPortion, PendingSettlement, ReservedPortion, WalletReservation};
@@ -208,7 +208,8 @@ impl Wallet {
         self.shared.is_urgent()
     }
 
-    /// The batch to send to the leader now. `None` while a batch is in flight, or if there is nothing to report.
+    /// The next batch to send to the leader now: one that is due to be resent, or a new one. Call this until it
+    /// returns `None`.
     pub fn poll(&self, now: NodeTime) -> Option<Batch> {
         self.reporter.lock().poll(now)
     }
@@ -216,7 +217,7 @@ impl Wallet {
     /// Adds urgent requests for first leases to the batch from `poll`, and returns the batch if it has grown.
     ///
     /// The caller flushes the journal between `poll` and sending the batch. Requests that arrive during that flush
-    /// would otherwise wait for the next batch and its flush. Call this only before the batch is first sent.
+    /// would otherwise wait for the next batch and its flush. Call this only before the newest batch is first sent.
     pub fn amend(&self, now: NodeTime) -> Option<Batch> {
         self.reporter.lock().amend(now)
     }
@@ -264,6 +265,23 @@ impl Wallet {
     /// waiting for. Call this only for the wallet of the global quota state, and only from data format 9 on.
     pub fn use_exact_leases(&self) {
         self.shared.enable_exact_leases();
+    }
+
+    /// Like `use_exact_leases`, for the wallet of a regional group that keeps a stock. It affects only the rolling
+    /// buckets that fill within seconds, which the group refills itself.
+    pub fn use_regional_exact_leases(&self) {
+        self.shared.enable_fast_exact_leases();
+    }
+
+    /// Sets whether a request that needs a lease gets a batch of its own, instead of waiting for the response to the
+    /// last one. Enable this only for the wallet of the global quota state, and only from data format 10 on.
+    pub fn use_follow_ups(&self, is_enabled: bool) {
+        self.reporter.lock().sends_follow_ups = is_enabled;
+    }
+
+    /// Sets whether this wallet keeps its region's stock, because the region has no other node.
+    pub fn keep_stock(&self, is_enabled: bool) {
+        self.shared.set_keeps_stock(is_enabled);
     }
 
     /// Sets the number of nodes that may compete for shares.

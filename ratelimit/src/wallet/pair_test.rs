@@ -207,6 +207,7 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
         refill: crate::window::Refill::Rarely,
         idle_ms: None,
         has_slots: false,
+        stock_ms: None,
     };
     let name = pair.local_buckets[0].name().clone();
     pair.wallets[0].local_bucket(&name, &terms).unwrap();
@@ -235,6 +236,7 @@ fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
             refill: crate::window::Refill::Rarely,
             idle_ms: None,
             has_slots: false,
+            stock_ms: None,
         };
         pair.wallets[0].local_bucket(&name, &terms).unwrap();
         while let Ok(hold) = pair.reserve(0, 1) {

@@ -1,62 +1,109 @@
-//! Bounds the requests that wait for a rolling limit on requests to refill.
+//! Orders and bounds the requests that wait for a rolling bucket whose rest is in use.
 //!
-//! A running request gives nothing of such a limit back when it ends, so only refills can serve those that wait. A node
-//! lets as many wait as its equal part of the refills can serve in time. The others would only be refused later.
+//! A request waits only if the queue ahead of it can be served in time, and asks the wallet only when its turn has come.
+//! Otherwise newer requests would take each refill, and it would be refused after its whole wait.
 
 use std::sync::Arc;
+// These values never decide whether an amount may be spent, so the model checker need not track them.
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::local_bucket::LocalBucket;
-use super::sync::Ordering;
 use crate::budget::Budget;
 use crate::time::NodeTime;
 use crate::unit::{Amount, Unit};
 use crate::window::{Refill, Window};
 
-/// A request's place among those that wait for a refill. Dropping it frees the place.
+/// The part of a wait that is left for the reports which let a refill begin and reach the node.
+/// Larger: requests are refused that could be served. Smaller: the last in the queue is refused after its wait.
+const MARGIN_MS: u64 = 1_000;
+
+/// The expected costs of all requests that have ever joined and left a local bucket's queue. Both totals wrap.
+#[derive(Debug, Default)]
+pub(super) struct RefillQueue {
+    joined: AtomicU64,
+    left: AtomicU64,
+}
+
+/// A request's place in the queue. Dropping it frees the place.
 #[derive(Debug)]
-pub struct RefillWaiter(Arc<LocalBucket>);
+pub struct RefillWaiter {
+    local_bucket: Arc<LocalBucket>,
+    /// The value of `joined` before this request.
+    place: u64,
+    cost: Amount,
+}
 
 /// Whether a request that found the rest of a bucket in use should wait.
 #[derive(Debug)]
 pub enum RefillWait {
-    /// It should, because more than refills may serve it.
+    /// It should, and the bucket has no queue.
     Unbounded,
     /// It should, and has this place meanwhile.
     Queued(RefillWaiter),
     /// It should not.
     Refused {
-        /// The next refill is at most this far away.
+        /// The time until the queue has room for it.
         retry_ms: u64,
     },
 }
 
+/// What a node knows of a bucket in the whole cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct RefillBalance {
+    /// What the node could reserve now.
+    pub available: Amount,
+    /// That, and all that is leased or reserved.
+    pub unspent: Amount,
+}
+
 impl LocalBucket {
-    /// Decides whether a request waits up to `wait_ms`. `budget` has this bucket's own limit.
-    pub fn wait_for_refill(self: &Arc<Self>, budget: &Budget, wait_ms: u64, now: NodeTime) -> RefillWait {
+    /// The expected cost of the requests that are ahead of `waiter`, or of a new request.
+    pub fn queued_ahead(&self, waiter: Option<&RefillWaiter>) -> Amount {
+        let queue = &self.refill_queue;
+        let left = queue.left.load(Ordering::Relaxed);
+        let own = waiter.filter(|waiter| std::ptr::eq(&raw const *waiter.local_bucket, self));
+        let place = own.map_or_else(|| queue.joined.load(Ordering::Relaxed), |waiter| waiter.place);
+        // The result is negative if later requests have left before this one.
+        Amount::try_from(place.wrapping_sub(left).cast_signed()).unwrap_or(0)
+    }
+
+    /// Decides whether a request for `amount` waits up to `wait_ms`. `budget` has this bucket's own limit.
+    pub fn wait_for_refill(
+        self: &Arc<Self>,
+        (budget, balance): (&Budget, RefillBalance),
+        amount: Amount,
+        wait_ms: u64,
+        now: NodeTime,
+    ) -> RefillWait {
+        let ahead = self.queued_ahead(None);
         // Without a denial, the leader is only late, and the rest may be unused.
-        if !self.has_denials(now) {
+        if ahead == 0 && !self.has_denials(now) {
             return RefillWait::Unbounded;
         }
-        let node_count = self.current.load().shared.node_count();
         let Some(rate) = RefillRate::of(budget) else { return RefillWait::Unbounded };
 
-        let ahead = self.refill_waiters.fetch_add(1, Ordering::Relaxed);
-        let waiter = RefillWaiter(Arc::clone(self));
-        if ahead < rate.max_waiters(wait_ms, node_count) {
-            RefillWait::Queued(waiter)
-        } else {
-            RefillWait::Refused { retry_ms: rate.period_ms.div_ceil(rate.limit) }
+        let handle = self.current.load();
+        // A running request gives nothing of a limit on requests back. Of other limits it may give back nearly all.
+        let obtainable = if budget.unit == Unit::Requests { balance.available } else { balance.unspent };
+        let refills = rate.amount_in(wait_ms.saturating_sub(MARGIN_MS)) / handle.shared.node_count().max(1);
+        let missing = ahead.saturating_add(amount).saturating_sub(obtainable.saturating_add(refills));
+        let can_be_first = ahead == 0 && amount <= obtainable.saturating_add(rate.amount_in(wait_ms));
+        if missing > 0 && !can_be_first {
+            return RefillWait::Refused { retry_ms: rate.ms_for(missing) };
         }
+        let cost = handle.usage.last_cost().clamp(1, amount.max(1));
+        let place = self.refill_queue.joined.fetch_add(cost, Ordering::Relaxed);
+        RefillWait::Queued(RefillWaiter { local_bucket: Arc::clone(self), place, cost })
     }
 }
 
 impl Drop for RefillWaiter {
     fn drop(&mut self) {
-        self.0.refill_waiters.fetch_sub(1, Ordering::Relaxed);
+        self.local_bucket.refill_queue.left.fetch_add(self.cost, Ordering::Relaxed);
     }
 }
 
-/// `limit` requests per `period_ms`. Neither is 0.
+/// `limit` per `period_ms`. Neither is 0.
 #[derive(Clone, Copy)]
 struct RefillRate {
     limit: Amount,
@@ -64,56 +111,26 @@ struct RefillRate {
 }
 
 impl RefillRate {
-    /// `None` if a wait does not depend on refills alone.
+    /// `None` if the bucket has no queue.
     fn of(budget: &Budget) -> Option<Self> {
         let Window::Rolling(rolling) = &budget.window else { return None };
-        let counts_requests = budget.unit == Unit::Requests && !budget.has_slots();
         // Shares and exact leases bound their own queues.
         let is_fast = Refill::of(budget).is_fast_rolling();
-        let applies = counts_requests && !is_fast && budget.limit > 0;
+        let applies = !budget.has_slots() && !is_fast && budget.limit > 0;
         applies.then_some(Self { limit: budget.limit, period_ms: rolling.period_ms.max(1) })
     }
 
-    /// A node's part of the refills within `wait_ms`. If there is any refill, one request may wait for it.
-    fn max_waiters(self, wait_ms: u64, node_count: u64) -> u64 {
-        let refills = self.limit.saturating_mul(wait_ms) / self.period_ms;
-        (refills / node_count.max(1)).max(refills.min(1))
+    fn amount_in(self, ms: u64) -> Amount {
+        let amount = u128::from(self.limit) * u128::from(ms) / u128::from(self.period_ms);
+        Amount::try_from(amount).unwrap_or(Amount::MAX)
+    }
+
+    fn ms_for(self, amount: Amount) -> u64 {
+        let ms = (u128::from(amount) * u128::from(self.period_ms)).div_ceil(u128::from(self.limit));
+        u64::try_from(ms).unwrap_or(u64::MAX)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::budget::{Enforcement, OnExhausted};
-    use crate::selector::BudgetSelector;
-    use crate::window::Rolling;
-
-    #[test]
-    fn as_many_requests_wait_as_the_refills_can_serve() {
-        #[rustfmt::skip]
-        let rows = [
-            // name                 unit               limit  period_s  nodes  waiters    why
-            ("b",                   Unit::Requests,    60,    60,       1,     Some(5),   "one refill per second"),
-            ("b",                   Unit::Requests,    60,    60,       2,     Some(2),   "each node has its part"),
-            ("b",                   Unit::Requests,    60,    60,       9,     Some(1),   "but at least one"),
-            ("b",                   Unit::Requests,    60,    3_600,    1,     Some(0),   "no refill in time"),
-            ("b",                   Unit::Requests,    60,    1,        1,     None,      "shares decide"),
-            ("b",                   Unit::TotalTokens, 60,    60,       1,     None,      "unused tokens come back"),
-            ("Consumer/a/at-once",  Unit::Requests,    60,    60,       1,     None,      "slots come back"),
-        ];
-        for (name, unit, limit, period_s, nodes, waiters, why) in rows {
-            let budget = Budget {
-                name: name.to_owned(),
-                covers: BudgetSelector::default(),
-                per: Vec::new(),
-                limit,
-                unit,
-                window: Window::Rolling(Rolling { period_ms: period_s * 1_000, burst: limit }),
-                enforcement: Enforcement::Strict,
-                on_exhausted: OnExhausted::Refuse,
-            };
-            let rate = RefillRate::of(&budget);
-            assert_eq!(rate.map(|rate| rate.max_waiters(5_000, nodes)), waiters, "{why}");
-        }
-    }
-}
+#[path = "refill_queue_test.rs"]
+mod tests;

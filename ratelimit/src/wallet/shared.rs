@@ -20,6 +20,7 @@ use super::balance::ReportUrgency;
 use super::sync::{AtomicBool, AtomicU64, Ordering};
 use crate::quota_state::rows::{Row, RowKey};
 use crate::time::{NodeTime, Timestamp};
+use crate::window::Refill;
 
 /// The number of stripes, which reduces contention between threads. A power of two.
 const STRIPES: u64 = 16;
@@ -78,6 +79,10 @@ pub(super) struct SharedState {
     node_count: AtomicU64,
     /// Whether limits that are too small to divide among the nodes are leased per request (see `quota_state::exact`).
     uses_exact_leases: AtomicBool,
+    /// The same, only for rolling buckets that fill within seconds.
+    uses_fast_exact_leases: AtomicBool,
+    /// Whether this wallet keeps its region's stock.
+    keeps_stock: AtomicBool,
 }
 
 impl SharedState {
@@ -95,6 +100,8 @@ impl SharedState {
             clock_offset: AtomicU64::new(NOT_DISTRIBUTED),
             node_count: AtomicU64::new(0),
             uses_exact_leases: AtomicBool::new(false),
+            uses_fast_exact_leases: AtomicBool::new(false),
+            keeps_stock: AtomicBool::new(false),
         }
     }
 
@@ -238,8 +245,21 @@ impl SharedState {
         self.uses_exact_leases.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn uses_exact_leases(&self) -> bool {
+    pub(super) fn enable_fast_exact_leases(&self) {
+        self.uses_fast_exact_leases.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn uses_exact_leases(&self, refill: Refill) -> bool {
         self.uses_exact_leases.load(Ordering::Relaxed)
+            || (refill.is_fast_rolling() && self.uses_fast_exact_leases.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_keeps_stock(&self, keeps_stock: bool) {
+        self.keeps_stock.store(keeps_stock, Ordering::Relaxed);
+    }
+
+    pub(super) fn keeps_stock(&self) -> bool {
+        self.keeps_stock.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_node_count(&self, count: u64) {

@@ -206,6 +206,7 @@ fn terms(enforcement: Enforcement, limit: Amount) -> Terms {
         refill: crate::window::Refill::Rarely,
         idle_ms: None,
         has_slots: false,
+        stock_ms: None,
     }
 }
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tollgate_ratelimit::journal::CheckpointEntry;
 use tollgate_ratelimit::journal::{
     BootId, FundingSource, Intent, JournalState, Opened, Portion, Record, Spent, Writer, replay,
 };
@@ -168,7 +169,7 @@ fn records() -> Vec<Record<'static>> {
         state.apply(record).unwrap();
     }
     let entries = state.entries();
-    check_variants(&entries);
+    check_variants(&[&entries[..], &[CheckpointEntry::RowsSentIn(1)]].concat());
     vec![
         Record::Opened(opened()),
         reserved(1),

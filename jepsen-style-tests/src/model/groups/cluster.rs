@@ -12,23 +12,26 @@ use std::sync::Arc;
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::quota_state::command::{Batch, Item, Keep, NodeId, SessionId, Target};
-use tollgate_ratelimit::quota_state::outcome::{ItemResponse, LeaseState};
+use tollgate_ratelimit::quota_state::outcome::{ItemResponse, LeaseState, Rejected};
 use tollgate_ratelimit::quota_state::regions::{Notices, Phase, RegionCommand, Rules};
 use tollgate_ratelimit::time::{DAY_MS, Timestamp};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::window::{Fixed, Period, Window};
+use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window};
 use tollgate_ratelimit::{Command, Outcome, QuotaState};
 
-use super::scopes::{Event, LIMIT};
+use super::Bug;
+use super::scopes::{Event, GroupScope, Kind, LIMIT, REFILL_MS};
 use crate::fixtures::{empty_item, strict_budget};
 
-/// The name of the only budget, which has a daily limit.
+/// The name of the only budget.
 const BUDGET: &str = "b";
 /// The regions of the member and of the direct node.
 const REGIONS: [&str; 2] = ["eu", "us"];
 /// The group's ID, which is the ID of its session with the global quota state. Session IDs count up from 1, and the
 /// group is created before any node opens a session.
 const GROUP: SessionId = SessionId(1);
+/// The members of a pair.
+const PAIR: [NodeId; 2] = [NodeId(0), NodeId(2)];
 /// The group's clock advances by this much with each batch of notices, so that its next report is due.
 const RELAY_MS: u64 = 1_000;
 /// The number of round trips between the quota states after which a healed cluster must be at rest.
@@ -52,15 +55,6 @@ pub enum Message {
     Report,
     /// From the global quota state to the group.
     Notices,
-}
-
-/// The behavior of a release that overspent, which the check must find.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReleasedBug {
-    /// The rules of data format 3: a group grants leases for whichever window its own clock shows.
-    UnboundedGroupTime,
-    /// A retired budget is deleted as soon as the global quota state has no open bucket of it.
-    EarlyDeletion,
 }
 
 /// One of the two quota states.
@@ -109,7 +103,15 @@ pub(super) struct Cluster {
     /// The most that may be spent in a day. A lowered limit applies only once the cluster has healed.
     allowed_spend: Amount,
     /// Whether the global quota state has declared the group lost, through `Event::GiveUp`.
-    pub(super) is_lost: bool,
+    is_lost: bool,
+    /// Whether a member of the pair continues alone.
+    is_sealed: bool,
+    /// What the other member could grant, if it continues alone as well.
+    granted_twice: Amount,
+    #[serde(skip)]
+    kind: Kind,
+    #[serde(skip)]
+    bug: Option<Bug>,
 }
 
 impl Role {
@@ -118,7 +120,7 @@ impl Role {
 
 impl Cluster {
     /// A cluster with an open group that has its advance. The confirmation of its last report is in transit.
-    pub(super) fn new(now: Timestamp, bug: Option<ReleasedBug>) -> Self {
+    pub(super) fn new(scope: &GroupScope, bug: Option<Bug>) -> Self {
         // The argument of `QuotaState::new` only seeds a hash index.
         let mut global = QuotaState::new(0);
         global.set_node_regions((0..).map(NodeId).zip(REGIONS.map(str::to_owned)).collect());
@@ -126,19 +128,23 @@ impl Cluster {
             global: Arc::new(global),
             regional: Arc::new(QuotaState::new(0)),
             nodes: [Node::default(); 2],
-            now,
+            now: scope.start,
             ahead_ms: 0,
             limit: LIMIT,
             reserve: 0,
             spent_today: 0,
             allowed_spend: LIMIT,
             is_lost: false,
+            is_sealed: false,
+            granted_twice: 0,
+            kind: scope.kind,
+            bug,
         };
         // Until the first `Configure`, a quota state follows the rules of data format 3, which have this bug.
-        if bug != Some(ReleasedBug::UnboundedGroupTime) {
+        if bug != Some(Bug::UnboundedGroupTime) {
             cluster.apply(Level::Global, RegionCommand::Configure(Rules::default()));
         }
-        cluster.reconcile(vec![daily_budget(LIMIT)]);
+        cluster.reconcile(vec![budget(scope.kind, LIMIT)]);
         let region = REGIONS[0].to_owned();
         cluster.apply(Level::Global, RegionCommand::CreateGroup { region, first_voter: NodeId(0) });
         // The first notices that a quota state gets, even empty ones, make it a regional one.
@@ -186,12 +192,9 @@ impl Cluster {
         let borrower = self.regional.borrower()?;
         match message {
             Message::Report => {
-                let report = borrower.report.as_ref()?;
-                let is_applied = report.sequence <= group.reports;
-                if is_applied {
-                    return None;
-                }
-                Some(RegionCommand::Report { group: GROUP, voters: Vec::new(), report: report.clone() })
+                let report = borrower.pending_reports().find(|report| report.sequence > group.reports)?;
+                let voters = if self.kind == Kind::Pair { PAIR.to_vec() } else { Vec::new() };
+                Some(borrower.report_command(GROUP, voters, report))
             }
             Message::Notices => {
                 let batch = group.notices(borrower.notices_applied)?;
@@ -219,8 +222,8 @@ impl Cluster {
         self.apply(receiver, command);
     }
 
-    /// Makes an event happen. With `ReleasedBug::EarlyDeletion`, a retired budget is deleted too early.
-    pub(super) fn apply_event(&mut self, event: Event, bug: Option<ReleasedBug>) {
+    /// Makes an event happen. With `Bug::EarlyDeletion`, a retired budget is deleted too early.
+    pub(super) fn apply_event(&mut self, event: Event) {
         match event {
             Event::Wait(ms) => self.wait(ms),
             Event::ClockAhead => {
@@ -230,9 +233,9 @@ impl Cluster {
             Event::Apply(limit) => {
                 self.limit = limit;
                 self.allowed_spend = self.allowed_spend.max(limit);
-                self.reconcile(vec![daily_budget(limit)]);
+                self.reconcile(vec![budget(self.kind, limit)]);
             }
-            Event::Remove if bug == Some(ReleasedBug::EarlyDeletion) && self.is_retired_without_buckets() => {
+            Event::Remove if self.bug == Some(Bug::EarlyDeletion) && self.is_retired_without_buckets() => {
                 self.apply(Level::Global, Command::DeleteBudget { name: BUDGET.to_owned() });
             }
             Event::Remove => self.reconcile(Vec::new()),
@@ -249,7 +252,26 @@ impl Cluster {
                 self.is_lost = true;
                 self.apply(Level::Global, RegionCommand::GiveUp { group: GROUP });
             }
+            Event::Seal(by) => self.seal(NodeId(by)),
         }
+    }
+
+    /// Each member whose seal is accepted continues with its own copy of the regional quota state.
+    fn seal(&mut self, by: NodeId) {
+        let is_accepted =
+            self.apply(Level::Global, RegionCommand::Seal { group: GROUP, by }) == Outcome::Done;
+        if is_accepted && self.is_sealed {
+            let mut copy = self.clone();
+            copy.take_all(Role::Member);
+            self.granted_twice = copy.spent_today - self.spent_today;
+        }
+        self.is_sealed |= is_accepted;
+    }
+
+    /// Whether the properties of a cluster at rest apply. A group that was given up keeps its advance and never reports
+    /// its spend, and a rate has no fixed room.
+    pub(super) fn can_heal(&self) -> bool {
+        !self.is_lost && self.kind != Kind::Rate
     }
 
     /// Brings the cluster to rest: corrects the group's clock, settles all leases and delivers all messages.
@@ -297,14 +319,13 @@ impl Cluster {
     pub(super) fn cannot_overspend(&self) -> bool {
         let mut greedy = self.clone();
         for role in Role::ALL {
-            while greedy.spent_today <= greedy.allowed_spend {
-                let is_granted = greedy.request(role, 1);
-                if !is_granted {
-                    break;
-                }
-            }
+            greedy.take_all(role);
         }
-        greedy.spent_today <= greedy.allowed_spend
+        greedy.spent_today + self.granted_twice <= greedy.allowed_spend
+    }
+
+    fn take_all(&mut self, role: Role) {
+        while self.spent_today <= self.allowed_spend && self.request(role, 1) {}
     }
 
     pub(super) fn invariants_hold(&self) -> bool {
@@ -344,7 +365,7 @@ impl Cluster {
     /// Advances true time, and tells both quota states.
     fn wait(&mut self, ms: u64) {
         let later = self.now.plus(ms);
-        if later.day() > self.now.day() {
+        if later.day() > self.now.day() || self.kind == Kind::Rate {
             self.spent_today = 0;
         }
         self.now = later;
@@ -409,6 +430,14 @@ impl Cluster {
         self.nodes[role as usize].lease = match responses[0].items[..] {
             [ItemResponse::Closed] => None,
             [ItemResponse::Lease(lease)] | [ItemResponse::Closed, ItemResponse::Lease(lease)] => Some(lease),
+            // A silent node loses its lease on a rate.
+            [ItemResponse::Rejected(Rejected::UnknownLease), ref rest @ ..] if self.kind == Kind::Rate => {
+                if let [ItemResponse::Lease(lease)] = rest {
+                    Some(*lease)
+                } else {
+                    None
+                }
+            }
             _ => panic!("a valid batch was rejected: {responses:?}"),
         };
     }
@@ -426,11 +455,15 @@ impl Cluster {
             Level::Global => (&mut self.global, self.now),
             Level::Regional => (&mut self.regional, self.now.plus(self.ahead_ms)),
         };
+        crate::planted::plant(if let Some(Bug::Planted(fault)) = self.bug { Some(fault) } else { None });
         Arc::make_mut(quota_state).apply(&command.into(), stamp).outcome
     }
 }
 
-fn daily_budget(limit: Amount) -> Budget {
+fn budget(kind: Kind, limit: Amount) -> Budget {
+    if kind == Kind::Rate {
+        return strict_budget(BUDGET, limit, Window::Rolling(Rolling { period_ms: REFILL_MS, burst: limit }));
+    }
     // The calendar has four days, which is more than any search reaches.
     let boundaries = (0..=4).map(|day| Timestamp(day * DAY_MS)).collect();
     let calendar = Fixed { every: Period::Day, zone: "UTC".to_owned(), boundaries };

@@ -23,11 +23,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
 use stateright::{Model, Property};
+use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::quota_state::regions::RegionCommand;
 use tollgate_ratelimit::unit::Amount;
 
 use self::cluster::Cluster;
-pub use self::cluster::{Message, ReleasedBug, Role};
+pub use self::cluster::{Message, Role};
 use self::scopes::{Event, GroupScope, Settlement};
 use super::{LIMITS_HOLD, State};
 
@@ -36,7 +37,18 @@ pub struct GroupModel {
     /// The bounds of the search.
     pub scope: GroupScope,
     /// The bug that the check must find, if any.
-    pub bug: Option<ReleasedBug>,
+    pub bug: Option<Bug>,
+}
+
+/// A behavior that overspends, which the check must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// The rules of data format 3: a group grants leases for whichever window its own clock shows.
+    UnboundedGroupTime,
+    /// As in an early release, a retired budget is deleted once the global quota state has no open bucket of it.
+    EarlyDeletion,
+    /// A deliberate bug in the quota state's code.
+    Planted(PlantedFault),
 }
 
 /// The complete state of the model.
@@ -100,7 +112,7 @@ impl Model for GroupModel {
     type Action = GroupAction;
 
     fn init_states(&self) -> Vec<Borrower> {
-        let cluster = Cluster::new(self.scope.start, self.bug);
+        let cluster = Cluster::new(&self.scope, self.bug);
         let counts = StepCounts::default();
         vec![State::new(GroupWorld { cluster, delayed: None, counts, stage: Stage::Running })]
     }
@@ -145,8 +157,7 @@ impl Model for GroupModel {
             }),
             Property::sometimes("a full limit is spent in the end", |_, state: &Borrower| {
                 let GroupWorld { cluster, stage, .. } = &*state.world;
-                // A cluster whose group was given up never heals, so it cannot reach `Granted`.
-                cluster.is_exhausted() && (*stage == Stage::Granted || cluster.is_lost)
+                cluster.is_exhausted() && (*stage == Stage::Granted || !cluster.can_heal())
             }),
         ]
     }
@@ -172,9 +183,7 @@ impl GroupModel {
             remaining.push(GroupAction::DeliverDelayed);
         }
 
-        // A group that was given up keeps its advance and never reports its spend. The properties of a healed cluster
-        // cannot hold then, so such a cluster does not heal.
-        if remaining.is_empty() && !world.cluster.is_lost {
+        if remaining.is_empty() && world.cluster.can_heal() {
             actions.push(GroupAction::Heal);
         }
         actions.extend(remaining);
@@ -204,7 +213,7 @@ impl GroupModel {
             }
             GroupAction::Event(event) => {
                 counts.events += 1;
-                cluster.apply_event(event, self.bug);
+                cluster.apply_event(event);
             }
             GroupAction::Deliver(message) => {
                 counts.messages += 1;

@@ -10,15 +10,19 @@
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS, Timestamp};
 use tollgate_ratelimit::unit::Amount;
 
-use self::Event::{Apply, ClockAhead, Close, GiveUp, Move, Remove, Reserve, Wait};
+use self::Event::{Apply, ClockAhead, Close, GiveUp, Move, Remove, Reserve, Seal, Wait};
 use self::Settlement::{AtOnce, Late};
 
 /// The budget's initial limit per day. The group's advance is a quarter of it.
 pub(super) const LIMIT: Amount = 8;
+/// The time in which a rate refills its limit.
+pub(super) const REFILL_MS: u64 = 60_000;
 
 /// The bounds of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupScope {
+    /// The group and its budget.
+    pub kind: Kind,
     /// The time at the start, on a correct clock.
     pub start: Timestamp,
     /// The amounts that the node in the group's region requests from the group, in order.
@@ -33,6 +37,17 @@ pub struct GroupScope {
     pub delays: usize,
     /// The events, in order.
     pub events: &'static [Event],
+}
+
+/// A kind of group and budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A group of three, and a daily budget.
+    Daily,
+    /// A pair, and a daily budget.
+    Pair,
+    /// A group of three, and a budget that refills in a minute. Its limit bounds what is spent between two waits.
+    Rate,
 }
 
 /// When a node reports its spend and closes the lease.
@@ -64,6 +79,8 @@ pub enum Event {
     Move,
     /// The global quota state abandons the group as lost, but the group keeps running.
     GiveUp,
+    /// This member of the pair has lost the other, and continues alone if the global quota state lets it.
+    Seal(u64),
 }
 
 const NOON: Timestamp = Timestamp(12 * HOUR_MS);
@@ -77,10 +94,13 @@ const DUSK: Timestamp = Timestamp(DAY_MS - 2 * HOUR_MS);
 /// Leads from `DUSK` past the end of the grant permit, and into the next day.
 const PAST_GRANT_PERMIT: Event = Wait(3 * HOUR_MS);
 
+/// The global quota state refills a silent group's stock of a rate after this wait.
+const PAST_STOCK: Event = Wait(40_000);
+
 /// All scopes, by name. In the first, the member requests 1 and then 3, and the direct node 3 and then 4. Both settle
 /// at once, up to six messages are delivered, and none is delayed.
 #[rustfmt::skip]
-const TABLE: [(&str, GroupScope); 13] = [
+const TABLE: [(&str, GroupScope); 16] = [
     // name                  start  member   direct   settlement, messages, delays   events
     ("sharing",        scope(NOON, [&[1, 3], &[3, 4]], (AtOnce, 6, 0), &[])),
     ("delays",         scope(NOON, [&[1, 3], &[6]],    (AtOnce, 4, 1), &[])),
@@ -92,6 +112,9 @@ const TABLE: [(&str, GroupScope); 13] = [
     ("reserve",        scope(NOON, [&[1, 3], &[3]],    (AtOnce, 4, 0), &[Reserve(4)])),
     ("close",          scope(NOON, [&[1],    &[7]],    (Late,   4, 0), &[Close, Move])),
     ("give up",        scope(EVE,  [&[1, 1], &[6]],    (AtOnce, 4, 0), &[GiveUp, TO_MIDNIGHT, Wait(DAY_MS)])),
+    ("pair",     pair(scope(EVE,  [&[1, 3], &[3]],    (AtOnce, 4, 0), &[TO_MIDNIGHT]))),
+    ("seal",     pair(scope(NOON, [&[1],    &[7]],    (Late,   4, 0), &[Seal(0), Seal(2)]))),
+    ("stock",    rate(scope(NOON, [&[1, 1], &[6]],    (AtOnce, 4, 0), &[PAST_STOCK, Wait(REFILL_MS)]))),
     ("large: reapply", scope(NOON, [&[1, 3], &[3]],    (Late,   6, 0), &[Remove, Remove, Apply(LIMIT)])),
     ("large: changes", scope(EVE,  [&[1, 3], &[3, 4]], (AtOnce, 6, 0), &[Reserve(2), Apply(4), TO_MIDNIGHT])),
     ("large: clock",   scope(EVE,  [&[1, 3], &[3]],    (Late,   5, 1), &[ClockAhead, TO_MIDNIGHT])),
@@ -121,5 +144,13 @@ const fn scope(
     (settlement, messages, delays): (Settlement, usize, usize),
     events: &'static [Event],
 ) -> GroupScope {
-    GroupScope { start, member, direct, settlement, messages, delays, events }
+    GroupScope { kind: Kind::Daily, start, member, direct, settlement, messages, delays, events }
+}
+
+const fn pair(scope: GroupScope) -> GroupScope {
+    GroupScope { kind: Kind::Pair, ..scope }
+}
+
+const fn rate(scope: GroupScope) -> GroupScope {
+    GroupScope { kind: Kind::Rate, ..scope }
 }

@@ -49,7 +49,11 @@ pub(super) async fn confirm(admin: &Admin, revision: u64) -> RevocationReport {
     let leases_end_ms = |region: &str| {
         admin.gateway.member.node.replica().with_state(|state| {
             let groups = state.quota().groups().values().filter(|group| group.region == region);
-            let renewed_until = groups.map(|group| group.expires_at().0).fold(clock::unix_ms(), u64::max);
+            // A pair renews nothing beyond its nodes' own deadlines, unless it still has the permit of a larger group.
+            let now_ms = clock::unix_ms();
+            let renewing =
+                groups.filter(|group| !group.is_pair() || group.expires_at().0 > now_ms + 2 * VALIDITY_MS);
+            let renewed_until = renewing.map(|group| group.expires_at().0).fold(now_ms, u64::max);
             // The message shows whole seconds, and must not name an earlier time.
             (renewed_until + VALIDITY_MS).next_multiple_of(1_000)
         })

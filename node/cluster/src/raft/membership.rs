@@ -1,6 +1,6 @@
 //! Connects the membership controller to openraft: reads the leader's metrics and applies membership changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::alias::CommittedLeaderIdOf;
@@ -84,30 +84,41 @@ pub async fn apply_change<M: RaftStateMachine<Types>>(
 
 /// Makes this node the only voter among `members`, without a quorum. Used when the quorum is permanently lost. The
 /// entry is appended to the local log as if a leader of a much later term had sent it, so that no surviving node has a
-/// newer log.
+/// newer log. Fails unless `is_expected` accepts the voter sets at the end of the log.
 pub async fn force_single_voter<M: RaftStateMachine<Types>>(
     raft: &Raft<Types, M>,
     members: BTreeMap<u64, Member>,
+    is_expected: impl Fn(&[BTreeSet<u64>]) -> bool,
 ) -> Result<(), String> {
     /// No node has this id.
     const UNUSED_NODE_ID: u64 = 0;
     const TERMS_AHEAD: u64 = 1_000;
     let local_id = raft.metrics().borrow_watched().id;
-    let known =
-        raft.with_raft_state(|state| (state.vote_ref().leader_id().term, state.log_ids.last().copied()));
-    let (term, last) = known.await.map_err(|error| error.to_string())?;
-    let term = term + TERMS_AHEAD;
+    let term = raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
+    let term = term.map_err(|error| error.to_string())? + TERMS_AHEAD;
+    let append = async |prev_log_id, entries| {
+        let vote = Vote::new_committed(term, UNUSED_NODE_ID);
+        let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
+        let response = raft.append_entries(request).await.map_err(|error| error.to_string())?;
+        response.map(drop).map_err(|error| format!("the Raft log rejected the membership entry: {error}"))
+    };
+
+    // Adopt the term first, so that no leader can append an entry which the new one would replace.
+    append(None, Vec::new()).await?;
+    let known = raft.with_raft_state(|state| {
+        (
+            state.log_ids.last().copied(),
+            state.membership_state.effective().membership().get_joint_config().clone(),
+        )
+    });
+    let (last, voters) = known.await.map_err(|error| error.to_string())?;
+    if !is_expected(&voters) {
+        return Err("the voters have changed".to_owned());
+    }
     let members =
         openraft::Membership::new(vec![[local_id].into()], members).map_err(|error| error.to_string())?;
     let log_id = position(Revision { term, index: last.map_or(0, |last| last.index + 1) });
-    let request = AppendEntriesRequest {
-        vote: Vote::new_committed(term, UNUSED_NODE_ID),
-        prev_log_id: last,
-        entries: vec![LogEntry { log_id, payload: EntryPayload::Membership(members) }],
-        leader_commit: None,
-    };
-    let response = raft.append_entries(request).await.map_err(|error| error.to_string())?;
-    response.map(drop).map_err(|error| format!("the Raft log rejected the membership entry: {error}"))
+    append(last, vec![LogEntry { log_id, payload: EntryPayload::Membership(members) }]).await
 }
 
 fn revision(position: LogPosition) -> Revision {

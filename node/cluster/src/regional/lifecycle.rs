@@ -4,15 +4,18 @@
 //! `setup.global` is this node's replica of the cluster-wide state, and `setup.global_forward` sends writes to its
 //! leader. The *rules* are the settings that all groups share, such as the partition timeout.
 
+use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Raft;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{NodeFacts, NodeState, RegionCommand, Rules};
 
-use super::Setup;
+use super::voters::may_vote;
+use super::{Setup, VOTERS};
 use crate::clock::{self, stamp};
 use crate::formats;
 use crate::gossip::view::{Peer, ServingState, View};
@@ -27,8 +30,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Larger: a lost quorum stalls the plan. Smaller: a slow commit is proposed again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A region gets a pair once it has had two nodes for this long.
+/// Larger: its requests wait for the leader longer. Smaller: a region that is starting three nodes gets a pair first.
+const PAIR_DELAY: Duration = Duration::from_secs(3);
+
 /// Runs for as long as the node does, and acts only while it is the global leader.
 pub(crate) async fn run(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
+    // By region, since when it has been ready for a pair.
+    let mut pairs_since = BTreeMap::new();
     loop {
         sleep(POLL_INTERVAL).await;
         let Ok(term) = raft.as_leader().map(|leader| leader.term()) else { continue };
@@ -39,13 +48,30 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
             continue;
         }
         let view = setup.gossip.peers().borrow().clone();
-        for command in setup.global.with_state(|state| plan(state, &view)) {
+        let mut commands = setup.global.with_state(|state| plan(state, &view));
+        delay_pairs(&mut commands, &view, &mut pairs_since);
+        for command in commands {
             let proposal = Proposal::Quota { at: stamp(), commands: vec![command.clone().into()] };
             if setup.global_forward.write_as_leader(proposal, term, WRITE_TIMEOUT).await.is_ok() {
                 log_applied(&command);
             }
         }
     }
+}
+
+/// Removes the commands that would create a pair before `PAIR_DELAY` has passed.
+fn delay_pairs(commands: &mut Vec<RegionCommand>, view: &View, since: &mut BTreeMap<String, Instant>) {
+    let before = mem::take(since);
+    commands.retain(|command| {
+        let RegionCommand::CreateGroup { region, .. } = command else { return true };
+        let ready = view.values().filter(|peer| peer.info.member.region == *region && may_vote(peer));
+        if ready.count() >= VOTERS {
+            return true;
+        }
+        let ready_at = before.get(region).copied().unwrap_or_else(Instant::now);
+        since.insert(region.clone(), ready_at);
+        ready_at.elapsed() >= PAIR_DELAY
+    });
 }
 
 fn log_applied(command: &RegionCommand) {

@@ -1,4 +1,4 @@
-//! Runs regional groups on a node. A regional group is a second Raft group of three nodes, which leases quota from the
+//! Runs regional groups on a node. A regional group is a second Raft group of two or three nodes, which leases quota from the
 //! global quota state and grants leases within its region. Its quota logic is in
 //! [`tollgate_ratelimit::quota_state::regions`]. This module provides the Raft log, the voters and the link to the
 //! global quota state.
@@ -7,7 +7,8 @@
 //!  global leader   lifecycle: decides which regions have a group
 //!  every node      a LocalGroup in <data>/groups/<number>: a wallet, and a log that is empty on non-members
 //!                  recovery: submits the rows that an ended group never reported
-//!  group leader    voters: selects three nodes of the region · relay: forwards notices and reports
+//!  pair member     seal: finishes the group alone if the other member is lost
+//!  group leader    voters: selects up to three nodes of the region · relay: forwards notices and reports
 //! ```
 //!
 //! A group goes through the phases `Forming`, `Open` and `Closing`, or is `Lost` if the global leader abandons it.
@@ -19,6 +20,7 @@
 pub(crate) mod lifecycle;
 mod recovery;
 mod relay;
+mod seal;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,15 +36,16 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
-use tollgate_ratelimit::quota_state::regions::{Borrower, Group, Phase, RegionCommand, VOTERS};
+use tollgate_ratelimit::quota_state::regions::{Borrower, Group, PAIR_VOTERS, Phase, RegionCommand, VOTERS};
 use tollgate_runtime::ticks::next_tick;
 
 use crate::claim::Claim;
 use crate::clock::{self, stamp};
 use crate::consensus::{Consensus, ConsensusError, contacts};
 use crate::critical::watched;
+use crate::formats;
 use crate::gossip::Gossip;
-use crate::gossip::view::View;
+use crate::gossip::view::{Peer, View};
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
@@ -78,6 +81,8 @@ pub(crate) struct Setup {
     pub(crate) claim: Claim,
     pub(crate) served: ServedRevision,
     pub(crate) member: Member,
+    /// Whether this node runs with `--no-region-quota`.
+    pub(crate) wants_no_group: bool,
     pub(crate) peers: Peers,
     /// The RPC handlers of the running groups, by group number.
     pub(crate) handlers: GroupHandlers,
@@ -216,6 +221,7 @@ impl Groups {
         let mut tasks = JoinSet::new();
         tasks.spawn(watched("regional membership", voters::run(Arc::clone(&local_group))));
         tasks.spawn(watched("regional relay", relay::run(Arc::clone(&local_group))));
+        tasks.spawn(watched("regional seal", seal::run(Arc::clone(&local_group))));
         tasks.spawn(Arc::clone(&local_group).open_wallet());
         self.running.lock().insert(id, Running { group: local_group, tasks });
         Ok(())
@@ -312,6 +318,20 @@ impl LocalGroup {
         self.with_global_record(|group| group.phase == Phase::Open && group.region == *region) == Some(true)
     }
 
+    /// See [`Group::is_pair`].
+    pub(crate) fn is_pair(&self) -> bool {
+        self.with_global_record(Group::is_pair) == Some(true)
+    }
+
+    /// Whether the group may have only two voters, because its region has no third node that could be one.
+    fn may_be_pair(&self) -> bool {
+        let view = self.setup.gossip.peers().borrow().clone();
+        let region = &self.setup.member.region;
+        let serves_here = |peer: &&Peer| peer.info.member.region == *region && voters::may_vote(peer);
+        self.setup.global.with_state(|state| state.has_format(formats::REGIONAL_STOCK))
+            && view.values().filter(serves_here).count() == PAIR_VOTERS
+    }
+
     /// Waits until the group has formed, and then opens this node's wallet for it. It does so even if the group is
     /// closing, because an earlier run may have left unreported usage.
     async fn open_wallet(self: Arc<Self>) {
@@ -338,7 +358,9 @@ impl LocalGroup {
     /// the revision come from this node's own replica, so a node that receives no log entries gets no later permit.
     fn renew(&self, wallet: &NodeWallet) {
         let permit = self.setup.global.with_state(|state| {
-            let expires_at = state.quota().groups().get(&self.id)?.expires_at();
+            // The wallet of a pair is renewed like the global one.
+            let expires_at =
+                state.quota().groups().get(&self.id).filter(|group| !group.is_pair())?.expires_at();
             Some(Renewal {
                 revision: state.resources().revision(),
                 until: clock::now().plus(expires_at.plus(VALIDITY_MS).since(stamp())),

@@ -10,22 +10,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::sleep;
-use tollgate_ratelimit::Command;
-use tollgate_ratelimit::quota_state::command::{NodeId, SessionId};
-use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand};
+use tollgate_ratelimit::quota_state::command::NodeId;
+use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand, Report};
+use tollgate_ratelimit::{Command, Outcome};
 
-use super::{LocalGroup, VOTERS};
+use super::{LocalGroup, PAIR_VOTERS, VOTERS};
 use crate::clock::stamp;
 use crate::consensus::Consensus;
 use crate::formats;
 use crate::raft::forward::Forward;
 use crate::state::cluster::{Bootstrap, Secrets};
-use crate::state::{Proposal, State};
+use crate::state::{Applied, Proposal, State};
 
 /// Time between two checks for reports and notices.
 /// Larger: each loan takes longer. Smaller: the group's leader wakes more often.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Time between two checks whether this node leads the group.
 /// Larger: a new leader reports later. Smaller: followers wake more often.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -84,66 +86,77 @@ async fn relay_notices(local_group: &LocalGroup) {
     }
 }
 
-/// Proposes the group's reports to the global log.
+/// Proposes the group's reports to the global log, without waiting for the earlier ones to commit.
 async fn relay_reports(local_group: &LocalGroup) {
-    let LocalGroup { id, setup, consensus, .. } = local_group;
-    // The sequence number of the last report that this node has written to the global log.
+    // The sequence number of the last report that this node has proposed.
     let mut sent = 0;
+    let propose = |sequence: u64, commands| async move {
+        (sequence, write_report(&local_group.setup.global_forward, commands).await)
+    };
+    let mut writes = FuturesUnordered::new();
     loop {
-        wait_until_leader(local_group, POLL_INTERVAL).await;
-        let report = local_group.with_borrower(|borrower| {
-            borrower.report.as_ref().filter(|report| report.sequence > sent).cloned()
-        });
-        let Some(report) = report.flatten() else { continue };
-
-        let voters = local_group.voters();
-        let sequence = report.sequence;
-        // Hold back the first report until the group has all its voters. The global quota state answers that report
-        // with the group's advances, which must never be stored on only one node. Later reports are always due.
-        let is_due = sequence > 1 || voters.len() >= VOTERS;
-        // If a node has returned after its forfeit was reported, a command that takes the forfeit back goes first.
-        let before = consensus.replica.with_state(|state| state.quota().command_before_report(*id, sequence));
-        let mut commands: Vec<Command> = before.into_iter().map(Command::from).collect();
-        commands.push(RegionCommand::Report { group: *id, voters, report }.into());
-
-        let ClosingStatus { is_closing, final_sessions } = consensus.replica.with_state(ClosingStatus::of);
-        if let Some(sessions) = final_sessions {
-            // Nodes that were unreachable still have usage rows in their journals. With this list, `recovery` can tell
-            // which of those rows the group has never applied.
-            let by = NodeId(setup.peers.local_id());
-            commands.push(RegionCommand::ListSessions { group: *id, by, sessions }.into());
+        tokio::select! {
+            () = wait_until_leader(local_group, POLL_INTERVAL) => {}
+            Some(written) = writes.next() => {
+                let (sequence, is_applied): (u64, bool) = written;
+                if !is_applied {
+                    sent = u64::min(sent, sequence - 1);
+                }
+                continue;
+            }
         }
-
-        if is_due && write(&setup.global_forward, commands).await {
+        while let Some((sequence, commands)) = next_report(local_group, sent) {
             sent = sequence;
+            writes.push(propose(sequence, commands));
         }
-        if is_closing {
+        if writes.is_empty() && local_group.with_borrower(|borrower| borrower.is_closing) == Some(true) {
             sleep(CLOSING_REPORT_INTERVAL).await;
         }
     }
 }
 
-/// How far a group has got with closing.
-struct ClosingStatus {
-    is_closing: bool,
-    /// If the pending report is the group's final one, the sequence number of each node session's last batch.
-    final_sessions: Option<BTreeMap<SessionId, u64>>,
+/// The number of the first pending report after `sent`, and the commands that deliver it.
+fn next_report(local_group: &LocalGroup, sent: u64) -> Option<(u64, Vec<Command>)> {
+    let LocalGroup { id, setup, consensus, .. } = local_group;
+    let is_new = |report: &&Report| report.sequence > sent;
+    let sequence = local_group
+        .with_borrower(|borrower| borrower.pending_reports().find(is_new).map(|report| report.sequence))??;
+    // Hold back the first report until the group has all its voters. The global quota state answers that report with
+    // the group's advances, which must never be stored on only one node.
+    let voters = local_group.voters();
+    let has_all_voters =
+        || voters.len() >= VOTERS || (voters.len() == PAIR_VOTERS && local_group.may_be_pair());
+    if sequence == 1 && !has_all_voters() {
+        return None;
+    }
+
+    consensus.replica.with_state(|state| {
+        let quota_state = state.quota();
+        let borrower = quota_state.borrower()?;
+        let report = borrower.pending_reports().find(|report| report.sequence == sequence)?;
+        // If a node has returned after its forfeit was reported, a command that takes the forfeit back goes first.
+        let mut commands: Vec<_> = quota_state.command_before_report(*id, sequence).into_iter().collect();
+        commands.push(borrower.report_command(*id, voters, report));
+        // Nodes that were unreachable still have usage rows in their journals. With this list, `recovery` can tell
+        // which of those rows the group has never applied. It needs data format 4, in which `rules()` is `Some`.
+        if quota_state.rules().is_some() && borrower.has_closed() {
+            let by = NodeId(setup.peers.local_id());
+            commands.push(RegionCommand::ListSessions {
+                group: *id,
+                by,
+                sessions: quota_state.last_sequences(),
+            });
+        }
+        Some((sequence, commands.into_iter().map(Command::from).collect()))
+    })
 }
 
-impl ClosingStatus {
-    /// Reads it from the group's own state.
-    fn of(state: &State) -> Self {
-        let quota_state = state.quota();
-        let Some(borrower) = quota_state.borrower() else {
-            return Self { is_closing: false, final_sessions: None };
-        };
-        // The sessions are for `ListSessions`, which needs data format 4. `rules()` is `Some` from that format on.
-        let is_final = quota_state.rules().is_some() && borrower.has_closed();
-        Self {
-            is_closing: borrower.is_closing,
-            final_sessions: is_final.then(|| quota_state.last_sequences()),
-        }
-    }
+/// Proposes a report. Returns `false` if it must be proposed again, as after it has overtaken the previous one.
+async fn write_report(forward: &Forward, commands: Vec<Command>) -> bool {
+    let is_follow_up = |command: &Command| matches!(command, Command::Region(command) if matches!(**command, RegionCommand::FollowUp { .. }));
+    let follow_up = commands.iter().position(is_follow_up);
+    let Some(outcomes) = write(forward, commands).await else { return false };
+    follow_up.is_none_or(|position| outcomes.get(position) == Some(&Outcome::Done))
 }
 
 /// Periodically frees the leases of nodes that are gone, and checks the group's time.
@@ -223,9 +236,11 @@ async fn wait_until_leader(local_group: &LocalGroup, pause: Duration) {
     }
 }
 
-/// Proposes idempotent commands. Returns `true` if they are known to have been applied.
-async fn write(forward: &Forward, commands: Vec<Command>) -> bool {
+/// Proposes idempotent commands. Returns their outcomes if they are known to have been applied.
+async fn write(forward: &Forward, commands: Vec<Command>) -> Option<Vec<Outcome>> {
     let proposal = Proposal::Quota { at: stamp(), commands };
     let written = forward.write_idempotent(proposal, WRITE_TIMEOUT).await;
-    written.inspect_err(|error| tracing::info!("cannot relay a regional group command: {error}")).is_ok()
+    let written =
+        written.inspect_err(|error| tracing::info!("cannot relay a regional group command: {error}"));
+    if let Applied::Quota(outcomes) = written.ok()?.applied { Some(outcomes) } else { Some(Vec::new()) }
 }

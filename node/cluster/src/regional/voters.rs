@@ -1,4 +1,4 @@
-//! Selects a group's voters: three nodes of its region, spread over as many zones as possible. Uses the same steps as
+//! Selects a group's voters: up to three nodes of its region, spread over as many zones as possible. Uses the same steps as
 //! the global membership ([`crate::members`]), except that a node is a member only while it votes or is about to.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{LocalGroup, VOTERS};
+use super::{LocalGroup, PAIR_VOTERS, VOTERS};
 use crate::gossip::view::{Peer, ServingState, View};
-use crate::members::Membership;
 use crate::members::history::{History, Observation, Thresholds};
 use crate::members::plan::{PlanInput, plan};
+use crate::members::{Change, Health, Intent, MemberStatus, Membership, Phase, Step};
 use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
 use crate::state::State;
 
@@ -40,7 +40,10 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
         sleep(POLL_INTERVAL).await;
 
         let status = leader_status(raft);
-        let region = local_group.with_global_record(|group| group.region.clone());
+        // A sealed group keeps its one voter until it has closed.
+        let region =
+            local_group.with_global_record(|group| group.sealed_by().is_none().then(|| group.region.clone()));
+        let region = region.flatten();
         let (Some((membership, replication)), Some(region)) = (status, region) else {
             history = None; // Only the leader selects voters, and a new leader starts its observations afresh.
             continue;
@@ -80,12 +83,30 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
             voter_count: VOTERS,
             preferred: &[],
         };
-        if let Some(change) = plan(input)
+        let pair = || second_voter(input).filter(|_| local_group.may_be_pair());
+        if let Some(change) = plan(input).or_else(pair)
             && apply_change(raft, &change).await.is_ok()
         {
             tracing::info!(group = local_group.id.0, "regional group membership: {}", change.step);
         }
     }
+}
+
+/// The change that turns a group with one voter into a pair. The global membership never has two voters.
+fn second_voter(input: PlanInput<'_>) -> Option<Change> {
+    let is_ready = |status: &MemberStatus| status.health == Health::Ready && status.intent == Intent::Stay;
+    let ready = input.statuses.iter().filter(|(_, status)| is_ready(status));
+    let voters: BTreeSet<u64> = ready.map(|(node, _)| *node).chain([input.leader]).collect();
+    let membership = input.membership;
+    let is_alone =
+        membership.phase != Phase::Proposed && membership.voters == [BTreeSet::from([input.leader])];
+    (is_alone && voters.len() == PAIR_VOTERS)
+        .then_some(Change { based_on: membership.revision, step: Step::SetVoters(voters) })
+}
+
+/// Whether a live node may vote in its region's group.
+pub(super) fn may_vote(peer: &Peer) -> bool {
+    !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving
 }
 
 /// The nodes that must not be in the group: those of another region, and those that were removed from the cluster.
@@ -98,8 +119,6 @@ fn departed_nodes(global: &State, region: &str, membership: &Membership, view: &
 
 /// The nodes in `view` that may vote.
 fn eligible_nodes(view: &View, leaving: &BTreeSet<u64>) -> BTreeSet<u64> {
-    let may_vote =
-        |peer: &Peer| !peer.info.stays_learner && peer.status.serving_state == ServingState::Serving;
     let eligible = view.iter().filter(|(id, peer)| may_vote(peer) && !leaving.contains(id));
     eligible.map(|(id, _)| *id).collect()
 }

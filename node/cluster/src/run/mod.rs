@@ -161,6 +161,7 @@ impl Node {
             gossip: Arc::clone(&gossip),
             global: replica.clone(),
             global_forward: forward.clone(),
+            wants_no_group: settings.wants_no_group,
         });
         let foreign_calls = server.foreign_calls();
         let node = Self {

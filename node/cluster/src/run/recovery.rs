@@ -67,7 +67,7 @@ impl Node {
         let members = self.metrics().membership_config;
         let remaining = members.nodes().filter(|(node, _)| !lost.contains_key(node));
         let remaining = remaining.map(|(node, member)| (*node, member.clone())).collect();
-        force_single_voter(&self.global.raft, remaining).await?;
+        force_single_voter(&self.global.raft, remaining, |_| true).await?;
         // A node that has lost log entries normally stays out of elections. As the only voter, it must elect itself.
         self.global.abstention.clear();
         let caught_up = self.forward().catch_up(WRITE_TIMEOUT).await;

@@ -2,8 +2,8 @@
 //! group, it has a second wallet, which is used while the group responds. A request keeps the wallet that it started
 //! with.
 //!
-//! A wallet exchanges *batches* of lease requests and usage with its leader, one at a time. How long the current batch
-//! has been waiting (`pending_for`) shows whether that leader responds. To *drain* a wallet is to stop its
+//! A wallet exchanges *batches* of lease requests and usage with its leader. How long the oldest batch has been
+//! waiting (`pending_for`) shows whether that leader responds. To *drain* a wallet is to stop its
 //! reservations, report its usage and return its leases.
 
 use std::io;
@@ -281,6 +281,39 @@ impl Wallets {
         }
     }
 
+    /// Enables what spares requests the wait for another region: follow-up batches and, if this node is alone in its
+    /// region, the stock. A group that keeps the stock instead also counts the requests of small limits.
+    fn update_distance(&self) {
+        let setup = &self.groups.setup;
+        let (has_format, own_region, elsewhere) = setup.global.with_state(|state| {
+            let own_region =
+                state.nodes().all().filter(|(_, node)| node.member.region == setup.member.region).count();
+            let has_format =
+                state.has_format(formats::BATCHES_IN_FLIGHT) && state.has_format(formats::REGIONAL_STOCK);
+            (has_format, own_region, state.nodes().all().count() - own_region)
+        });
+        let is_distant = has_format && elsewhere > 0;
+        for wallet in self.all() {
+            if self.is_global(&wallet) {
+                wallet.leases().use_follow_ups(is_distant);
+                wallet.leases().keep_stock(is_distant && own_region == 1 && !setup.wants_no_group);
+            } else if has_format {
+                wallet.leases().use_regional_exact_leases();
+            }
+        }
+    }
+
+    /// Lets the wallet of a pair pay under strict budgets only as long as the global one may, so that a partition keeps
+    /// a revoked key alive no longer than on a single node.
+    fn renew_pairs(&self) {
+        let Some(global) = self.global() else { return };
+        for local_group in self.groups.local_groups().iter().filter(|local_group| local_group.is_pair()) {
+            if let Some(wallet) = local_group.wallet.get() {
+                wallet.renew_like(global);
+            }
+        }
+    }
+
     /// Tells the wallets whether the ledger has room for their rows. Those of a regional wallet end up there too.
     fn update_ledger_room(&self) {
         let room = self.groups.setup.global.with_state(|state| state.quota().rows().room());
@@ -301,8 +334,9 @@ impl Wallets {
         let mut wanted = local_groups.iter().filter(|local_group| local_group.is_wanted());
         let regional = wanted.find_map(|local_group| local_group.wallet.get());
 
-        // While the regional group responds, the global wallet sends heartbeats only if it still holds leases.
-        let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, PREPARE_FAILOVER_AFTER));
+        // While a group of three responds, the global wallet sends heartbeats only if it still holds leases.
+        let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, PREPARE_FAILOVER_AFTER))
+            && !local_groups.iter().any(|local_group| local_group.is_pair());
         if let Some(global) = self.global() {
             let heartbeats = if is_global_idle { Heartbeats::WithLeases } else { Heartbeats::Always };
             global.leases().set_heartbeats(heartbeats);
@@ -329,11 +363,13 @@ async fn run(wallets: Weak<Wallets>) {
     // there is no such wallet, and after each attempt to drain one.
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
+        wallets.renew_pairs();
         wallets.select_current();
         wallets.fail_open.observe_leader(wallets.is_leader_silent());
         let latency_ms = wallets.current().latency().as_millis().try_into().unwrap_or(u64::MAX);
         wallets.latency_ms.store(latency_ms, Ordering::Relaxed);
         wallets.update_sharing();
+        wallets.update_distance();
         wallets.update_ledger_room();
         wallets.record_global_progress();
         wallets.record_refusals();

@@ -19,6 +19,7 @@ use tokio::sync::{Semaphore, broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::quota_state::command::{Batch, Item, SessionId, Target};
+use tollgate_ratelimit::quota_state::limits::MAX_BATCHES_IN_FLIGHT;
 use tollgate_ratelimit::quota_state::outcome::{BatchResponse, LeaseNotification, Outcome};
 
 use super::metric_names;
@@ -34,7 +35,7 @@ use crate::transport::wallet::{Conditions, LeaderMessage, StreamVersion, WalletM
 use crate::transport::{Handlers, Refusal};
 
 /// Max batches waiting for an entry.
-/// Larger: it has no effect, because each node has one in flight. Smaller: a large cluster waits for room.
+/// Larger: it has no effect, because each node has only a few in flight. Smaller: a large cluster waits for room.
 const MAX_QUEUED: usize = 4_096;
 /// Max batches in one entry.
 /// Larger: entries can exceed the size of a message. Smaller: more commits are needed.
@@ -57,9 +58,9 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
 /// Larger: an idle cluster seems to jump in time. Smaller: it writes more.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
-/// Max messages queued between a wallet and the leader. One batch is in flight, so the others are resends.
+/// Max messages queued between a wallet and the leader: the batches in flight, and a few resends.
 /// Larger: a slow leader gets more copies. Smaller: a hiccup drops one.
-pub(super) const MAX_QUEUED_REQUESTS: usize = 4;
+pub(super) const MAX_QUEUED_REQUESTS: usize = MAX_BATCHES_IN_FLIGHT + 4;
 /// Maximum wait for this node to apply a new session or budget.
 /// Larger: a lagging leader stalls the wallet. Smaller: a new session or budget is rejected as unknown.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! The task that exchanges a wallet's batches (lease requests and usage) with the leader. It runs at a fixed interval,
 //! and immediately when a request waits for a lease.
 //!
-//! One batch is in flight at a time. It is appended to the journal, flushed, and then sent until the leader responds.
+//! Each batch is appended to the journal, flushed, and then sent until the leader responds.
 //! Each of its *items* is an update for one lease, and its rows are usage for the ledger. Batches have increasing
 //! sequence numbers, by which the leader recognizes a resend.
 //!
@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::journal::{LastBatch, Opened, Record};
+use tollgate_ratelimit::journal::{Opened, Record};
 use tollgate_ratelimit::quota_state::VALIDITY_MS;
 use tollgate_ratelimit::quota_state::command::{Batch, SessionId};
 use tollgate_ratelimit::quota_state::outcome::{
@@ -40,6 +40,7 @@ use super::journal::{Flush, Journal, JournalFailed, PreviousJournals};
 use super::link::Link;
 use super::maintenance::maintain;
 use super::metric_names;
+use super::outbox::{Outbox, Outgoing};
 use super::recover::{recover, write_until_applied};
 use super::responses::{record_verdicts, records_of_response};
 use super::{Shared, WalletCounters, clock};
@@ -65,16 +66,9 @@ pub(super) struct Driver {
     session: SessionId,
     /// The journals of earlier runs, until this run has its first session.
     previous_runs: Option<PreviousJournals>,
-    /// The batch that awaits a response.
-    in_flight: Option<Batch>,
-    /// How many times `in_flight` was sent.
-    ///
-    /// A count above 1 means that an earlier copy may have been applied.
-    send_count: u64,
+    outbox: Outbox,
     /// The sequence number of the last batch that was written to the journal.
     journaled_sequence: u64,
-    /// When `Wallet::poll` last returned `in_flight`, for the first attempt or a retry.
-    sent_at: Instant,
     link: Link,
     /// The task that opens a new session after the current one was lost.
     reopening: Option<Reopening>,
@@ -82,7 +76,7 @@ pub(super) struct Driver {
     reopened_at: Option<Instant>,
     /// The last session that was closed with all its leases counted as spent. See `forfeit`.
     forfeited: Option<SessionId>,
-    /// The flush after which `in_flight` is sent. It returns the sequence number that it has made durable.
+    /// The flush after which new batches are sent. It returns the sequence number that it has made durable.
     flush: Option<JoinHandle<Result<u64, JournalFailed>>>,
     /// The sequence number of the last batch whose record is durable.
     flushed_sequence: u64,
@@ -153,10 +147,8 @@ impl Driver {
             cluster,
             session,
             previous_runs: None,
-            in_flight: None,
-            send_count: 0,
+            outbox: Outbox::default(),
             journaled_sequence: 0,
-            sent_at: now,
             link: Link::None { since: now },
             reopening: None,
             reopened_at: None,
@@ -207,7 +199,7 @@ impl Driver {
 
     /// Whether no request runs or waits, and nothing is on its way to the leader.
     fn is_idle(&self) -> bool {
-        self.in_flight.is_none()
+        self.outbox.batches.is_empty()
             && matches!(self.link, Link::Open(_))
             && !self.shared.wallet.is_in_use()
             && self.shared.waiting.lock().is_empty()
@@ -230,14 +222,31 @@ impl Driver {
         if self.reopening.is_some() {
             return;
         }
-        let Some(batch) = shared.wallet.poll(clock::now()) else { return };
-        // The wallet returns the same batch until it has a response. The latency is measured from the first time.
-        if self.in_flight.as_ref().is_none_or(|previous| previous.sequence != batch.sequence) {
-            self.shared.counters.pending_since.store(clock::now().0, Ordering::Relaxed);
+        while let Some(batch) = shared.wallet.poll(clock::now()) {
+            self.journal_if_new(&batch);
+            self.outbox.put(batch, clock::now());
+            self.publish_pending_since();
+            self.send();
         }
-        self.in_flight = Some(batch);
-        self.sent_at = Instant::now();
-        self.send();
+    }
+
+    fn publish_pending_since(&self) {
+        let since = self.outbox.batches.front().map_or(0, |oldest| oldest.created_at.0);
+        self.shared.counters.pending_since.store(since, Ordering::Relaxed);
+    }
+
+    fn journal_if_new(&mut self, batch: &Batch) {
+        let sequence = batch.sequence;
+        if sequence > self.journaled_sequence {
+            drop(
+                self.shared
+                    .journal
+                    .append(|| Record::Sent { sequence, rows: Cow::Owned(batch.rows.clone()) }),
+            );
+            self.journaled_sequence = sequence;
+            self.shared.counters.batches.fetch_add(1, Ordering::Relaxed);
+            self.shared.counters.items.fetch_add(batch.items.len() as u64, Ordering::Relaxed);
+        }
     }
 
     /// Closes the session after the journal may have lost records, so that all its leases count as spent. Otherwise a
@@ -258,45 +267,43 @@ impl Driver {
         tokio::spawn(async move { write_until_applied(&forward, Command::CloseSession { session }).await });
     }
 
-    /// Takes the in-flight batch through its remaining steps: append it to the journal, flush the journal, send it. The
-    /// flush runs in the background, and `handle_flush` calls this function again when it has finished.
+    /// Sends the batches that are due and durable. For the others, it starts a flush in the background, after which
+    /// `handle_flush` calls this function again.
     fn send(&mut self) {
-        let Some(batch) = &self.in_flight else { return };
-        let sequence = batch.sequence;
-        let journal = Arc::clone(&self.shared.journal);
-        if sequence > self.journaled_sequence {
-            drop(journal.append(|| Record::Sent { sequence, rows: Cow::Owned(batch.rows.clone()) }));
-            self.journaled_sequence = sequence;
-            self.send_count = 0;
-            self.shared.counters.batches.fetch_add(1, Ordering::Relaxed);
-            self.shared.counters.items.fetch_add(batch.items.len() as u64, Ordering::Relaxed);
-        }
+        let sequence = self.journaled_sequence;
         if sequence > self.flushed_sequence {
+            let journal = Arc::clone(&self.shared.journal);
             let flush = move || journal.flush(Flush::BeforeBatch).map(|()| sequence);
             // Start a flush, unless one is running.
             self.flush.get_or_insert_with(|| spawn_blocking(flush));
-            return;
         }
         let Link::Open(open) = &self.link else { return };
-        let message = WalletMessage { version: StreamVersion::WithConditions, batch: batch.clone() };
-        if open.requests.try_send(message).is_ok() {
-            self.send_count += 1;
-            if self.send_count > 1 {
+        let is_ready =
+            |outgoing: &&mut Outgoing| outgoing.is_due && outgoing.batch.sequence <= self.flushed_sequence;
+        for outgoing in self.outbox.batches.iter_mut().filter(is_ready) {
+            let message =
+                WalletMessage { version: StreamVersion::WithConditions, batch: outgoing.batch.clone() };
+            if open.requests.try_send(message).is_err() {
+                return;
+            }
+            outgoing.is_due = false;
+            outgoing.send_count += 1;
+            if outgoing.send_count > 1 {
                 self.shared.counters.resends.fetch_add(1, Ordering::Relaxed);
             }
         }
     }
 
-    /// Sends the in-flight batch now that its record is durable. After a failed flush, the wallet retries the batch.
+    /// Sends the batches whose records are now durable. After a failed flush, the wallet retries them.
     fn handle_flush(&mut self, flushed_sequence: Option<u64>) {
         let Some(sequence) = flushed_sequence else { return };
         self.flushed_sequence = sequence;
 
         // A batch that was never sent can still take the lease requests that arrived during the flush.
-        if self.send_count == 0
+        if let Some(newest) = self.outbox.batches.back_mut().filter(|newest| newest.send_count == 0)
             && let Some(amended) = self.shared.wallet.amend(clock::now())
         {
-            self.in_flight = Some(amended);
+            newest.batch = amended;
         }
         self.send();
     }
@@ -316,7 +323,8 @@ impl Driver {
             }
             // The stream has just opened.
             None if matches!(self.link, Link::Open(_)) => {
-                // Resend the in-flight batch. The quota state applies each sequence number only once.
+                // Resend the batches in flight. The quota state applies each sequence number only once.
+                self.outbox.batches.iter_mut().for_each(|outgoing| outgoing.is_due = true);
                 self.shared.counters.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.send();
             }
@@ -328,7 +336,8 @@ impl Driver {
     /// Passes on a response's conditions. The global leader's revision counts from when the batch was first sent, like
     /// the validity of leases.
     fn renew_freshness(&self, response: &BatchResponse, conditions: Option<Conditions>) {
-        let is_awaited = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
+        let is_awaited =
+            self.outbox.batches.front().is_some_and(|oldest| oldest.batch.sequence == response.sequence);
         if !is_awaited || response.verdict != BatchVerdict::Applied {
             return;
         }
@@ -353,15 +362,18 @@ impl Driver {
     }
 
     /// Passes the leader's response to the wallet, and wakes the requests that waited for it. If the leader has applied
-    /// the in-flight batch, first appends the result to the journal, so that no request can spend a lease that the
+    /// the oldest batch, first appends the result to the journal, so that no request can spend a lease that the
     /// journal lacks. That also ends the batch and updates the latency metrics.
     fn handle_response(&mut self, response: &BatchResponse) {
+        if response.verdict == BatchVerdict::TooLarge {
+            self.outbox.take(response.sequence); // The wallet sends its contents in further batches.
+        }
         let is_applied = response.verdict == BatchVerdict::Applied;
-        let ended = self.in_flight.take_if(|batch| is_applied && batch.sequence == response.sequence);
-        let records = ended.map_or_else(Vec::new, |batch| {
-            self.record_latency();
+        let ended = if is_applied { self.outbox.take(response.sequence) } else { None };
+        let records = ended.map_or_else(Vec::new, |outgoing| {
+            self.record_latency(&outgoing);
             record_verdicts(&response.items);
-            records_of_response(batch, response)
+            records_of_response(outgoing.batch, response)
         });
         // Block other appends until the wallet has handled the response. Otherwise a request could append a record
         // after `records` that does not name the new lease, because the wallet does not have that lease yet.
@@ -371,15 +383,14 @@ impl Driver {
     }
 
     /// Updates the latency metrics when a batch has ended.
-    fn record_latency(&mut self) {
+    fn record_latency(&mut self, ended: &Outgoing) {
+        self.publish_pending_since();
         let counters = &self.shared.counters;
-        // A `pending_since` of 0 means that no batch is waiting.
-        let pending_since = counters.pending_since.swap(0, Ordering::Relaxed);
-        let latency_ms = clock::now().0.saturating_sub(pending_since);
+        let latency_ms = clock::now().since(ended.created_at);
         // Report the shorter of the last two latencies, so that one election does not count.
         counters.latency_ms.store(latency_ms.min(self.last_latency_ms), Ordering::Relaxed);
         self.last_latency_ms = latency_ms;
-        histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
+        histogram!(metric_names::ROUND_TRIP).record(ended.polled_at.elapsed());
     }
 
     /// Starts opening a new session, under a new incarnation, after the quota state has dropped the current one.
@@ -405,16 +416,12 @@ impl Driver {
             Ok(opened) => opened,
             Err(error) => return tracing::error!("cannot open a new session: {error}"),
         };
-        // Tell the journal whether the old session's last batch can have been applied. If it was sent once, the leader
-        // has refused it, and if it was never sent, the effect is the same: the new session reports its rows again.
-        // After a resend, an earlier copy may have been applied, and its rows must not be counted twice.
-        let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
+        let last = self.outbox.fate_of_rows();
         let shared = Arc::clone(&self.shared);
         let _panic_is_logged = spawn_blocking(move || shared.journal.resume(opened, last)).await;
         self.session = opened.session;
-        self.in_flight = None;
+        self.outbox = Outbox::default();
         self.flush = None;
-        self.send_count = 0;
         self.journaled_sequence = 0;
         self.flushed_sequence = 0;
         self.shared.counters.pending_since.store(0, Ordering::Relaxed);
@@ -440,7 +447,7 @@ impl Driver {
     /// the next run.
     async fn finish(&mut self) {
         let journal = Arc::clone(&self.shared.journal);
-        let is_clean = self.shared.wallet.drained() && self.in_flight.is_none();
+        let is_clean = self.shared.wallet.drained() && self.outbox.batches.is_empty();
         if is_clean {
             drop(journal.append(|| Record::Clean));
         }

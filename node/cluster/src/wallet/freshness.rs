@@ -6,7 +6,7 @@
 //! holds, which is why frequent changes make no request wait.
 //!
 //! The global wallet's renewals are the leader's responses. A regional wallet's renewals are the group's grant permits,
-//! read from the node's own replica together with the revision.
+//! read from the node's own replica together with the revision. The wallet of a pair follows the global one instead.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -121,6 +121,12 @@ impl Freshness {
         } else {
             ConfigAge::Outdated
         }
+    }
+
+    /// Until when the node may admit requests with the configuration that it serves now.
+    pub(super) fn deadline(&self) -> NodeTime {
+        self.update(&mut self.renewals.lock());
+        NodeTime(self.until_ms.load(Ordering::Acquire))
     }
 
     fn is_current(&self, now: NodeTime) -> bool {

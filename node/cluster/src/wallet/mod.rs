@@ -19,6 +19,7 @@ mod journal;
 mod link;
 mod maintenance;
 pub(crate) mod metric_names;
+mod outbox;
 mod recover;
 mod reservation;
 mod responses;
@@ -135,7 +136,7 @@ pub(super) struct WalletCounters {
     pub(super) waits: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) reconnects: AtomicU64,
-    /// When the batch that awaits a response was first sent, in `NodeTime` milliseconds. 0 if there is none.
+    /// When the oldest batch that awaits a response was first sent, in `NodeTime` milliseconds. 0 if there is none.
     pub(super) pending_since: AtomicU64,
     /// See [`NodeWallet::latency`].
     pub(super) latency_ms: AtomicU64,
@@ -252,6 +253,11 @@ impl NodeWallet {
         self.shared.freshness.renew(renewal, clock::now());
     }
 
+    /// Lets this wallet pay under strict budgets for exactly as long as `other` may.
+    pub(crate) fn renew_like(&self, other: &Self) {
+        self.renew(Renewal { until: other.shared.freshness.deadline(), ..Renewal::default() });
+    }
+
     /// Stops immediately, as a crash would. The next run reports the remaining usage.
     pub async fn abandon(&self) {
         let running = self.driver.lock().take();
@@ -261,7 +267,7 @@ impl NodeWallet {
         }
     }
 
-    /// Returns how long the current batch has been waiting for the leader's response, or zero if there is none.
+    /// Returns how long the oldest batch has been waiting for the leader's response, or zero if there is none.
     pub fn pending_for(&self) -> Duration {
         match self.shared.counters.pending_since.load(Ordering::Relaxed) {
             0 => Duration::ZERO,

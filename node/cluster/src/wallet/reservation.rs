@@ -339,6 +339,7 @@ mod tests {
             refill: Refill::Rarely,
             idle_ms: None,
             has_slots: false,
+            stock_ms: None,
         };
         let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
         let local_buckets: Arc<[_]> = Arc::from([shared.wallet.local_bucket(&bucket, &terms).unwrap()]);

@@ -29,6 +29,7 @@ fn local_bucket(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<LocalBu
         refill: tollgate_ratelimit::window::Refill::Rarely,
         idle_ms: None,
         has_slots: false,
+        stock_ms: None,
     };
     wallet.local_bucket(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
 }

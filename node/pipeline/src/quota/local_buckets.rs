@@ -42,6 +42,8 @@ const HIGH_BALANCE_TTL_MS: u64 = 2_000;
 const NEARLY_FULL_BALANCE_TTL_MS: u64 = 30_000;
 /// Max buckets that one worker caches. A full cache evicts the least recently used.
 const MAX_CACHED_BUCKETS: usize = 100_000;
+/// Beyond this many, a worker caches a bucket only once its caller returns.
+const CROWDED_BUCKETS: usize = 2_000;
 
 /// The remaining balance of a bucket, as known to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +191,11 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
         matches!(Refill::of(&bucket.budget.budget), Refill::Rolling { .. } | Refill::EverySecond)
             && member.node.replica().with_state(|state| {
                 let has_exact_leases = state.has_format(formats::EXACT_LEASES);
-                state.quota().bypasses_groups(bucket.local_bucket.name(), has_exact_leases)
+                state.quota().bypasses_groups(
+                    bucket.local_bucket.name(),
+                    &member.node.member().region,
+                    has_exact_leases,
+                )
             })
     };
     if account.covering.iter().any(bypasses) { member.wallet.responsive_global() } else { None }
@@ -476,10 +482,11 @@ fn find_bucket(
     let local_bucket = wallet
         .local_bucket(&bucket_name, &terms)
         .map_err(|WalletFull { max }| LocalBucketError::TooManyBuckets { max })?;
+    let is_worth_caching = *count < CROWDED_BUCKETS || local_bucket.leased() > 0;
     let bucket = RequestBucket { budget, local_bucket, cache: Arc::default(), other_models: None };
     // A bucket with an idle timeout belongs to an agent session. It is not cached, because the cache would keep it
     // alive after the session has ended.
-    if compiled.budget.idle_ms().is_none() {
+    if is_worth_caching && compiled.budget.idle_ms().is_none() {
         cached_budget.local_buckets.insert(key, CachedBucket { bucket: bucket.clone(), last_used: stamp });
         *count += 1;
     }

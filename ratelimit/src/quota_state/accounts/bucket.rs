@@ -67,6 +67,8 @@ pub(crate) struct RefilledElsewhere {
     pub(crate) ceded_rate: Amount,
     /// The part of the capacity that its holders refill by themselves, such as the nodes' shares.
     pub(crate) delegated_capacity: Amount,
+    /// The stock that silent groups can no longer spend. It is still leased, but is refilled as if it were spent.
+    pub(crate) expired: Amount,
 }
 
 impl Bucket {
@@ -204,7 +206,7 @@ impl Bucket {
 
         // Other leases take up capacity, so that the free amount and the leases together stay within it.
         let capacity = rolling.burst;
-        let leased = self.outstanding - exactly_leased;
+        let leased = self.outstanding - exactly_leased - elsewhere.expired;
         let headroom = Amount::try_from(i128::from(capacity) - free - i128::from(leased)).unwrap_or(0);
         let own_part = SubBucket {
             limit: rule.limit.saturating_sub(elsewhere.ceded_rate),

@@ -204,6 +204,16 @@ impl Accounts {
         }
     }
 
+    /// Takes back what a rolling bucket has refilled in place of an expired stock, as far as it now exceeds its
+    /// capacity. Others may have leased that amount, which then overdraws the bucket.
+    pub(crate) fn undo_expiry(&mut self, index: BucketIndex, expired: Amount) {
+        let bucket = &mut self.buckets[index];
+        bucket.shrink(self.budgets[&bucket.budget].rule(&bucket.key), expired);
+        if self.free(index) < 0 {
+            self.allow_overdraft(index);
+        }
+    }
+
     fn mark_lowered(&mut self, bucket: BucketIndex) {
         self.budgets.entry(self.buckets[bucket].budget).and_modify(|entry| entry.lowered = true);
     }

@@ -6,7 +6,7 @@
 //! bucket therefore bypasses the groups from when it runs short until it is idle again.
 //!
 //! A lightly used bucket stays with the groups, which grant it without a round trip to another region, and keep
-//! granting it in a partition.
+//! granting it in a partition. Since data format 10, so does a rolling bucket that only one region uses.
 
 use super::Urgency;
 use crate::budget::{BucketName, Enforcement};
@@ -21,9 +21,9 @@ use crate::window::{Refill, SECOND_MS, is_divisible};
 const BYPASSED_WINDOWS: u64 = 3;
 
 impl QuotaState {
-    /// Whether nodes should lease a bucket from this global quota state even if their region has a group.
+    /// Whether the nodes of `region` should lease a bucket from this global quota state even if they have a group.
     /// `has_exact_leases` is true from data format 9 on.
-    pub fn bypasses_groups(&self, name: &BucketName, has_exact_leases: bool) -> bool {
+    pub fn bypasses_groups(&self, name: &BucketName, region: &str, has_exact_leases: bool) -> bool {
         let Some(entry) = self.accounts.budgets.get(&name.budget) else { return false };
         let budget = entry.rule(&name.key);
         if self.follows_format_3() || budget.enforcement != Enforcement::Strict {
@@ -46,11 +46,17 @@ impl QuotaState {
                 && (self.is_per_second_limit_bypassed(name) || self.will_be_contended(name));
         }
         let Some(window) = budget.window.span_at(self.now) else { return false };
+        let Some(bucket) = self.accounts.find(name, window.start) else { return false };
+        // A single region that uses such a bucket keeps it, and its group counts the requests.
         refill.is_fast_rolling()
-            && self
-                .accounts
-                .find(name, window.start)
-                .is_some_and(|bucket| self.is_rolling_bucket_bypassed(bucket))
+            && self.is_rolling_bucket_bypassed(bucket)
+            && (!self.lends_stock() || self.is_used_outside(bucket, region))
+    }
+
+    fn is_used_outside(&self, bucket: BucketIndex, region: &str) -> bool {
+        let leases = self.accounts.bucket_leases(bucket);
+        let mut used = leases.filter(|(lease, _)| self.is_lease_in_use(*lease) || self.has_demand(*lease));
+        used.any(|(_, lease)| self.region_of(lease.session) != Some(region))
     }
 
     /// Recalls the groups' advances of the next windows, if the bucket is a limit per second that bypasses the groups.
@@ -74,9 +80,12 @@ impl QuotaState {
 
     /// Whether a holder has demand for a rolling bucket, or a node already bypasses its group for it.
     fn is_rolling_bucket_bypassed(&self, bucket: BucketIndex) -> bool {
-        self.accounts
-            .bucket_leases(bucket)
-            .any(|(lease, _)| self.is_held_by_bypassing_node(lease) || self.has_demand(lease))
+        // Since data format 10, a group's nodes hold no shares of such a bucket that would show their demand.
+        let third = base_capacity(self.accounts.rule_of(bucket)) / 3;
+        let is_busy = |lease| self.lends_stock() && self.busy_part(lease) > third;
+        self.accounts.bucket_leases(bucket).any(|(lease, _)| {
+            self.is_held_by_bypassing_node(lease) || self.has_demand(lease) || is_busy(lease)
+        })
     }
 
     /// Whether a limit per second was contended in one of its recent windows, or bypassed the groups in one.

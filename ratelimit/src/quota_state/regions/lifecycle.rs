@@ -8,8 +8,10 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::command::NodeId;
 use crate::time::Timestamp;
 
-/// The number of voters in a group, and the min number of nodes that a region needs for one.
+/// The number of voters in a group whose region has enough nodes.
 pub const VOTERS: usize = 3;
+/// The number of voters in a pair, which is the smallest group.
+pub const PAIR_VOTERS: usize = 2;
 /// A single-region cluster gets a group at this many nodes, so that not every node has to apply every lease. The group
 /// closes when the cluster has fewer than half this many nodes.
 /// Larger: each node applies more leases. Smaller: small clusters run a second log for nothing.
@@ -51,6 +53,7 @@ impl QuotaState {
             regions.entry(node.region).or_default().push(node);
         }
         let is_multi_region = regions.len() > 1;
+        let min_voters = if is_multi_region && self.lends_stock() { PAIR_VOTERS } else { VOTERS };
         let mut commands = Vec::new();
 
         // End the groups that have lost their quorum or are no longer wanted.
@@ -59,7 +62,10 @@ impl QuotaState {
             let members = regions.remove(&*group.region).unwrap_or_default();
             let eligible = members.iter().filter(|node| node.state != NodeState::Ineligible).count();
             let is_large_enough = is_multi_region || members.len() >= SINGLE_REGION_MIN_NODES / 2;
-            let is_wanted = eligible >= VOTERS && is_large_enough && all_allow_group(&members);
+            // A stopping member of a pair can leave the other as the only voter, which must hold no advance.
+            let is_down_to_one = self.lends_stock() && group.phase == Phase::Open && group.voters.len() == 1;
+            let is_wanted =
+                eligible >= min_voters && !is_down_to_one && is_large_enough && all_allow_group(&members);
 
             let remaining_voters = nodes.iter().filter(|node| group.voters.contains(&node.id)).count();
             // A group has no quorum while it is forming, or once half of its voters have left the cluster.
@@ -79,7 +85,7 @@ impl QuotaState {
         for (region, members) in regions {
             let ready: Vec<_> = members.iter().filter(|node| node.state == NodeState::Ready).collect();
             let is_large_enough = is_multi_region || members.len() >= SINGLE_REGION_MIN_NODES;
-            if ready.len() >= VOTERS && is_large_enough && all_allow_group(&members) {
+            if ready.len() >= min_voters && is_large_enough && all_allow_group(&members) {
                 commands
                     .push(RegionCommand::CreateGroup { region: region.to_owned(), first_voter: ready[0].id });
             }

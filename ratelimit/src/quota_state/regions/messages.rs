@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Rules;
-use crate::budget::{BucketName, Budget, BudgetId};
+use crate::budget::{BucketName, Budget, BudgetId, Key};
 use crate::overrides::Definition;
 use crate::quota_state::command::{Command, NodeId, SessionId};
 use crate::quota_state::forfeits::Forfeit;
@@ -102,6 +102,24 @@ pub enum RegionCommand {
         /// The forfeits.
         forfeits: Vec<RestoredForfeit>,
     },
+    /// Like `Report`, for one that is sent before the previous one is confirmed. It is rejected if it arrives first.
+    /// Since data format 10.
+    FollowUp {
+        /// The group.
+        group: SessionId,
+        /// The group's current voters.
+        voters: Vec<NodeId>,
+        /// The report.
+        report: Report,
+    },
+    /// Closes a pair that has lost a member, and lets the other finish from its own log. Only the first member that
+    /// asks may do so. Since data format 10.
+    Seal {
+        /// The group.
+        group: SessionId,
+        /// The member that is left.
+        by: NodeId,
+    },
 }
 
 /// A forfeit in one bucket that a group has undone.
@@ -168,6 +186,19 @@ pub(super) enum BucketRequest {
     /// Asks for a share. `demand` is the sum of what the group's nodes want as shares, and `need` is what their other
     /// requests are waiting for. Since data format 4.
     Share { demand: ShareDemand, need: Amount },
+    /// Like `More`, for a bucket that the group keeps a stock of. Since data format 10.
+    Stock { want: Amount, need: Amount, min_need: Amount, stock: StockRequest },
+}
+
+/// The state of a group's stock of one bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StockRequest {
+    /// What the stock lacks.
+    pub(super) missing: Amount,
+    /// The largest reservation that the region's requests have needed.
+    pub(super) reservation: Amount,
+    /// The part of a rolling bucket's lease that the group gives up if it loses contact.
+    pub(super) expiring: Amount,
 }
 
 /// A consecutive range of notices.
@@ -206,6 +237,11 @@ pub(super) enum NoticeKind {
     Share { bucket: BucketName, window: Span, share: Share },
     /// Like `Terms`, for a budget that has overrides. Since data format 7.
     Defined { id: BudgetId, definition: Box<Definition>, advance: Advance },
+    /// The group keeps a stock from now on, and may have several reports in flight. Since data format 10.
+    KeepStock,
+    /// By key, the most that the group may take from each bucket with a lower override. It precedes the budget's
+    /// terms. Since data format 10.
+    OverrideAdvances { id: BudgetId, amounts: BTreeMap<Key, Amount> },
 }
 
 /// The amount that a group may spend from any bucket of a budget without asking the global quota state.
@@ -244,6 +280,13 @@ pub(in crate::quota_state) enum Urgency {
     Needed,
     /// Leases and advances exceed the bucket's balance.
     Owed,
+}
+
+impl BucketRequest {
+    /// The part of the lease that the group gives up if it loses contact.
+    pub(super) const fn expiring(self) -> Amount {
+        if let Self::Stock { stock, .. } = self { stock.expiring } else { 0 }
+    }
 }
 
 impl Notices {

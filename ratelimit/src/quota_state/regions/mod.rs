@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 pub use self::borrower::Borrower;
 pub(super) use self::borrower::UnconfirmedRestore;
-pub(super) use self::lender::Lender;
 pub use self::lender::{EndedGroup, Group, Phase};
-pub use self::lifecycle::{NodeFacts, NodeState, VOTERS};
+pub(super) use self::lender::{GroupExtension, Lender};
+pub use self::lifecycle::{NodeFacts, NodeState, PAIR_VOTERS, VOTERS};
 pub(super) use self::messages::Urgency;
 pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report, RestoredForfeit};
 pub use self::rules::{GRANT_PERMIT_MS, Rules};
@@ -29,6 +29,9 @@ use super::outcome::{LeaseNotification, Outcome};
 /// After this long without contact, a group refills rolling buckets itself.
 /// Larger: a partitioned region runs dry before it refills. Smaller: an election makes the global side cede its rate.
 const DISCONNECTED_AFTER_MS: u64 = 8_000;
+/// A group gives up its stock of rates once its last confirmed report is this old.
+/// Larger: a lost region's users get their rate back later. Smaller: an election empties every stock.
+const STOCK_EXPIRES_AFTER_MS: u64 = 5_000;
 /// A group stops this long before its grant permit ends, because its clock may be behind.
 /// Larger: a partitioned region stops earlier. Smaller: a slow clock spends an advance that is no longer withheld.
 const SKEW_MS: u64 = 60_000;
@@ -54,6 +57,10 @@ impl QuotaState {
             RegionCommand::Report { group, voters, report } => {
                 self.apply_report(*group, voters, report, notifications)
             }
+            RegionCommand::FollowUp { group, voters, report } => {
+                self.apply_follow_up(*group, voters, report, notifications)
+            }
+            RegionCommand::Seal { group, by } => self.seal_pair(*group, *by),
             RegionCommand::ApplyNotices(notices) => self.apply_notices(notices, notifications),
             RegionCommand::Configure(rules) => self.configure(*rules),
             RegionCommand::ListSessions { group, by, sessions } => self.list_sessions(*group, *by, sessions),

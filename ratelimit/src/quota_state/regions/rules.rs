@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::SKEW_MS;
-use crate::quota_state::QuotaState;
 use crate::quota_state::outcome::Rejected;
+use crate::quota_state::{QuotaState, VALIDITY_MS};
 use crate::time::DAY_MS;
 
 /// The default length of a group's grant permit.
@@ -35,6 +35,9 @@ impl Default for Rules {
 impl Rules {
     /// The valid values of `partition_ms`.
     pub const PARTITION_MS: RangeInclusive<u64> = 60_000..=7 * DAY_MS;
+
+    /// The rules of a pair, which serves in a partition only as long as a node would.
+    pub(super) const PAIR: Self = Self { partition_ms: VALIDITY_MS };
 
     /// The length of a grant permit. It includes the margin by which a group stops early.
     pub(super) const fn grant_permit_ms(self) -> u64 {

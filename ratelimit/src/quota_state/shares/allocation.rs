@@ -170,7 +170,8 @@ impl QuotaState {
         if self.accounts.is_rolling(bucket) && free >= 0 {
             // In a rolling bucket that is not overdrawn, all spend will be refilled. The whole capacity counts, except
             // for what unresponsive holders have.
-            let unresponsive_leases = i128::from(self.accounts[bucket].outstanding()) - recallable;
+            let leased = self.accounts[bucket].outstanding() - self.expired_stock(bucket);
+            let unresponsive_leases = i128::from(leased) - recallable;
             return i128::from(base_capacity(self.accounts.rule_of(bucket)))
                 - (unresponsive_leases + unresponsive_advances);
         }

@@ -166,7 +166,7 @@ impl QuotaState {
         let allocation = self.allocate(bucket);
         let share = allocation.iter().find(|(other, _)| *other == lease).map(|(_, share)| *share);
         let share = share.unwrap_or_default();
-        self.fill_share(lease, share);
+        self.fill_share(lease, share, self.left_for_empty_shares(lease, &allocation));
 
         let is_short = self.lacks(lease, share);
         if is_short {
@@ -197,7 +197,7 @@ impl QuotaState {
                 continue;
             }
             if self.is_group(session) {
-                self.fill_share(lease, share);
+                self.fill_share(lease, share, 0);
             } else if !holder.is_notified {
                 self.shares.holders.insert(lease, Holder { is_notified: true, ..holder });
                 let id = self.accounts.lease_id(lease);
@@ -218,10 +218,25 @@ impl QuotaState {
         self.accounts[lease].outstanding() < share.size.min(wanted)
     }
 
-    /// Grants a holder what is free of its share, and records that the share was announced.
-    fn fill_share(&mut self, lease: LeaseIndex, share: Share) {
+    /// What a node leaves for the nodes whose shares are still empty and have longer queues. A group gets its own share
+    /// bit by bit, and would otherwise give each bit to the node that asks first. Since data format 10.
+    fn left_for_empty_shares(&self, lease: LeaseIndex, allocation: &[(LeaseIndex, Share)]) -> Amount {
+        if self.borrower().is_none_or(|borrower| borrower.extension.is_none()) {
+            return 0;
+        }
+        let is_empty = |lease: LeaseIndex| self.accounts[lease].outstanding() == 0;
+        let demand = |lease: LeaseIndex| self.shares.demand_of(lease).unwrap_or_default();
+        let goes_first =
+            |other| is_empty(other) && (!is_empty(lease) || demand(other).wanted > demand(lease).wanted);
+        let first = allocation.iter().filter(|(other, _)| goes_first(*other));
+        first.map(|(other, share)| share.size.min(demand(*other).min)).sum()
+    }
+
+    /// Grants a holder what is free of its share beyond `set_aside`, and records that the share was announced.
+    fn fill_share(&mut self, lease: LeaseIndex, share: Share, set_aside: Amount) {
         self.refill(self.accounts[lease].bucket);
-        let granted = share.size.saturating_sub(self.accounts[lease].outstanding()).min(self.lendable(lease));
+        let available = self.lendable(lease).saturating_sub(set_aside);
+        let granted = share.size.saturating_sub(self.accounts[lease].outstanding()).min(available);
         let holder = self.shares.holders.entry(lease).or_default();
         let is_changed = holder.announced != share;
         holder.announced = share;

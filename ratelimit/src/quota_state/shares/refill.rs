@@ -25,7 +25,12 @@ impl QuotaState {
         // an exempt bucket, of which no group takes an advance.
         let ceded = self.accounts.budgets.get(&self.accounts[bucket].budget).map_or(0, |entry| entry.ceded);
         let ceded_rate = if ceded > 0 && self.is_exempt_everywhere(bucket) { 0 } else { ceded };
-        RefilledElsewhere { ceded_rate, delegated_capacity: self.delegated(bucket) }
+        let expired = self.expired_stock(bucket);
+        RefilledElsewhere {
+            ceded_rate,
+            delegated_capacity: self.delegated(bucket).saturating_sub(expired),
+            expired,
+        }
     }
 
     /// The part of a rolling bucket's capacity that its holders refill: the shares and, if the bucket fills within

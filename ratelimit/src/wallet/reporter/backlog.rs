@@ -20,8 +20,7 @@ impl Reporter {
     /// While no leader responds, no report collects the rows of the shared state. This adds them to the backlog, where
     /// they count toward its limit. It also tells requests whether they need to call `has_room_for`.
     pub(super) fn update_backlog(&mut self) {
-        let is_leader_silent =
-            self.is_lost || self.in_flight.as_ref().is_some_and(|flight| flight.copies > 1);
+        let is_leader_silent = self.is_lost || self.in_flight.front().is_some_and(|flight| flight.copies > 1);
         if is_leader_silent && self.shared.has_large_stripe() {
             self.shared.collect(&mut self.rows);
         }

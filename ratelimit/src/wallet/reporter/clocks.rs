@@ -25,8 +25,8 @@ pub(super) struct UsablePeriod {
 }
 
 impl Clocks {
-    /// Converts a window to node time. Without `wall_clock`, the result is certainly within the window. A share passes
-    /// this node's own reading of the cluster time, which loses less of a short window.
+    /// Converts a window to node time. Without `wall_clock`, the result is certainly within the window. A share or a
+    /// stock passes this node's own reading of the cluster time, which loses less of a short window.
     pub(super) fn period_of(self, window: Span, wall_clock: Option<Timestamp>) -> UsablePeriod {
         if window.end == Timestamp::NEVER {
             return UsablePeriod { from: self.latest(window.start), until: NodeTime(u64::MAX) };

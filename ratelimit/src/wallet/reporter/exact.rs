@@ -9,6 +9,7 @@
 
 use super::lease_request::LeaseRequest;
 use super::local_bucket_state::LocalBucketState;
+use super::policy::{Grant, Policy};
 use super::tracked::TrackedLease;
 use crate::time::NodeTime;
 use crate::unit::Amount;
@@ -40,6 +41,15 @@ impl LocalBucketState {
     pub(super) const fn expect_use(&mut self, usable_at: NodeTime) {
         self.retry_at = usable_at;
         self.return_at = Some(usable_at);
+    }
+
+    /// Whether an exact lease has spend that its lender does not know of. A regional group counts a request only when
+    /// it is reported, and cannot refill it before.
+    pub(super) fn has_uncounted_exact_spend(&self) -> bool {
+        let tracked = self.current();
+        self.policy == Policy::PerRequest(Grant::Exact)
+            && !tracked.handle.is_counted()
+            && tracked.totals().settled > tracked.reported.settled
     }
 
     /// Keeps the grant of an exact lease for a request that now waits for the lease of another budget.

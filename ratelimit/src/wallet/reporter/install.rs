@@ -74,9 +74,12 @@ impl LocalBucketState {
             (None, ItemTarget::Lease(_)) => return, // The lease was dropped in the meantime.
         };
 
-        // This node's own reading of the cluster time. Only shares use it.
-        let wall_clock =
-            if self.is_sharing() { self.current().handle.shared.cluster_time(clocks.now) } else { None };
+        // This node's own reading of the cluster time. Only shares and stocks use it.
+        let wall_clock = if self.is_sharing() || self.has_stock() {
+            self.current().handle.shared.cluster_time(clocks.now)
+        } else {
+            None
+        };
         let newly_granted = self.apply_totals(position, state, clocks);
         let period = clocks.period_of(window, wall_clock);
 
@@ -174,6 +177,7 @@ impl LocalBucketState {
     /// Records that the current lease has grown by `more`, which may be 0.
     fn on_grant(&mut self, context: ItemContext, more: Amount, now: NodeTime) {
         self.record_grant(more, context.request.map_or(0, |request| request.want));
+        self.schedule_stock_retry(now);
         let Some(request) = context.request else { return };
         if more > 0 {
             self.local_bucket.granted(request.need, now); // Drops the cached denials that the grant disproves.

@@ -122,6 +122,9 @@ impl LocalBucketState {
     fn prepare_report(&mut self, now: NodeTime, round_trip_ms: u64) {
         self.local_bucket.streams.clear_reported(); // Running streams may notify the reporter again.
         self.sample_demand(now);
+        if self.has_stock() {
+            self.set_last_grant(self.last_grant); // The low watermark follows the stock.
+        }
         self.update_policy(now);
         // Its result says whether a batch is needed, which does not matter while one is being built.
         self.maintain_shares(now, round_trip_ms);

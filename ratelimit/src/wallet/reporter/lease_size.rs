@@ -22,7 +22,8 @@ const FLUCTUATION_DIVISOR: u64 = 4;
 impl LocalBucketState {
     /// The amount to add to the lease, for new requests or for running streams that will extend their reservations.
     pub(super) fn want(&self, sizing: Sizing, now: NodeTime) -> Amount {
-        let for_requests = self.want_for_requests(sizing);
+        let for_stock = if self.has_stock() { amount_to_reach(self.stock_size(), sizing) } else { 0 };
+        let for_requests = self.want_for_requests(sizing).max(for_stock);
         // Streams get an amount in advance only while no other node is short of this bucket.
         let is_contended = now < self.recalled_until || self.local_bucket.has_denials(now);
         if is_contended {
@@ -57,6 +58,10 @@ impl LocalBucketState {
 
     /// The amount to request for the next window.
     pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
+        self.want_next_for_demand(round_trip_ms).max(self.stock_size())
+    }
+
+    fn want_next_for_demand(&self, round_trip_ms: u64) -> Amount {
         // The next window's lease starts empty, and no request is waiting for it.
         let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
         if self.policy == Policy::Stocked(SizedFor::Spend) {
@@ -110,11 +115,17 @@ impl LocalBucketState {
         in_advance.min(self.local_bucket.limit() / MINOR_DIVISOR)
     }
 
-    /// The balance to keep because the leader may be in another region: one request's worth, so that even a rare caller
-    /// does not wait for a slow round trip. It is 0 in a cluster with one region.
+    /// The balance to keep because the leader may be in another region: the stock, or else one request's worth, so that
+    /// even a rare caller does not wait for a slow round trip. It is 0 in a cluster with one region.
     pub(super) fn min_for_distant_leader(&self) -> Amount {
         let handle = &self.current().handle;
-        if handle.shared.is_distributed() { handle.balance.typical().max(1) } else { 0 }
+        if self.has_stock() {
+            self.min_stock()
+        } else if handle.shared.is_distributed() {
+            handle.balance.typical().max(1)
+        } else {
+            0
+        }
     }
 }
 

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::policy::{Load, Policy};
+use super::policy::{Load, Policy, Users};
 use super::restock::Race;
 use super::sharing::{ShareState, Waits};
 use super::shrink::Shrinking;
+use super::stock::Stock;
 use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
 use crate::quota_state::command::LeaseId;
@@ -35,6 +36,7 @@ pub(super) enum NextLease {
 
 /// The reporter's state for one local bucket.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, which occur in any combination")]
 pub(super) struct LocalBucketState {
     pub(super) local_bucket: Arc<LocalBucket>,
     /// The current balance, those of later windows, and retired ones that are not closed yet.
@@ -78,6 +80,7 @@ pub(super) struct LocalBucketState {
     pub(super) recalled_until: NodeTime,
     /// When a request last took from the current balance or waited for it.
     pub(super) used_at: NodeTime,
+    pub(super) first_used_at: Option<NodeTime>,
     /// The total taken from the current lease when demand was last sampled.
     pub(super) taken_before: Amount,
     /// Whether to ask for the next window's lease.
@@ -90,12 +93,17 @@ pub(super) struct LocalBucketState {
     pub(super) in_minor: bool,
     /// The number of the last batch draft that included this local bucket, so that no draft includes it twice.
     pub(super) last_draft: u64,
+    /// Whether a batch in flight has items of this local bucket.
+    pub(super) is_in_flight: bool,
+    /// Set once the local bucket is used on a node that keeps its region's stock.
+    pub(super) stock: Option<Box<Stock>>,
 }
 
 impl LocalBucketState {
     pub(super) fn new(local_bucket: Arc<LocalBucket>) -> Self {
         let current = TrackedLease::new(local_bucket.current.load(), Role::Current);
-        let policy = Policy::choose(&local_bucket.terms(), &current.handle.shared, Load::Light);
+        let policy =
+            Policy::choose(&local_bucket.terms(), &current.handle.shared, Load::Light, Users::Anywhere);
         Self {
             local_bucket,
             leases: vec![current],
@@ -119,6 +127,7 @@ impl LocalBucketState {
             responded_at: NodeTime(0),
             recalled_until: NodeTime(0),
             used_at: NodeTime(0),
+            first_used_at: None,
             taken_before: 0,
             next: NextLease::NotBefore(NodeTime(0)),
             timer: None,
@@ -126,6 +135,8 @@ impl LocalBucketState {
             in_reports: false,
             in_minor: false,
             last_draft: 0,
+            is_in_flight: false,
+            stock: None,
         }
     }
 
@@ -144,7 +155,8 @@ impl LocalBucketState {
         let terms = self.local_bucket.terms();
         // No share could pay for a request that exceeds the whole bucket.
         let load = if self.first_waiting() > terms.capacity() { Load::Light } else { load };
-        Policy::choose(&terms, &self.current().handle.shared, load)
+        let users = if self.has_stock() { Users::Here } else { Users::Anywhere };
+        Policy::choose(&terms, &self.current().handle.shared, load, users)
     }
 
     /// The position of a lease in `leases`.
@@ -168,7 +180,9 @@ impl LocalBucketState {
         {
             self.taken_before = taken;
             self.used_at = now;
+            self.first_used_at.get_or_insert(now);
         }
+        self.sample_stock(now);
         self.demand.sample(taken, now);
         self.spend.sample(self.current().spent(), now);
     }

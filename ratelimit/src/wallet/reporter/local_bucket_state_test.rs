@@ -17,6 +17,7 @@ fn covered_overrun_restores_at_most_the_allowance() {
         refill: crate::window::Refill::Rarely,
         idle_ms: None,
         has_slots: false,
+        stock_ms: None,
     };
     let name = BucketName { budget: BudgetId(1), key: Key::default() };
     let local_bucket = LocalBucket::new(name, terms, 0, &Arc::new(SharedState::new()));

@@ -1,5 +1,5 @@
-//! The reporter: the part of the wallet that talks to the leader. It has one owner and at most one batch in flight. A
-//! request that the current lease can pay for never reaches this code.
+//! The reporter: the part of the wallet that talks to the leader. It has one owner. A request
+//! that the current lease can pay for never reaches this code.
 //!
 //! An *entry* is the reporter's state for one local bucket, and `index` is its position in `entries`.
 //!
@@ -27,6 +27,7 @@ mod share_size;
 mod share_upkeep;
 mod sharing;
 mod shrink;
+mod stock;
 mod tick;
 mod tracked;
 mod used_allowance;
@@ -99,8 +100,11 @@ pub(super) struct Reporter {
     /// Counts the attempts to build a batch, including those that found nothing to send. An entry whose `last_draft`
     /// equals this is part of the latest attempt.
     drafts: u64,
-    in_flight: Option<InFlightBatch>,
-    /// The leases that have had a `Changed` notification ("more is available") since the in-flight batch was built. The
+    /// The batches that await a response, oldest first. A local bucket is in at most one, and only one has rows.
+    in_flight: VecDeque<InFlightBatch>,
+    /// Whether there may be more than one of them.
+    pub(super) sends_follow_ups: bool,
+    /// The leases that have had a `Changed` notification ("more is available") while a batch was in flight. The
     /// response to that batch may be older than the notification, so a denial in it is ignored for these leases.
     changed: BTreeSet<LeaseId>,
     /// The max items per batch. It is halved whenever the leader refuses a batch as too large.
@@ -169,7 +173,8 @@ impl Reporter {
             ledger_room: LedgerRoom::Ample,
             sequence: 0,
             drafts: 0,
-            in_flight: None,
+            in_flight: VecDeque::new(),
+            sends_follow_ups: false,
             changed: BTreeSet::new(),
             max_items: send::MAX_ITEMS,
             round_trip_ms: FIRST_ROUND_TRIP_MS,
@@ -233,9 +238,8 @@ impl Reporter {
                 let window = entry.current().window;
                 entry.used_allowance.forget_before(cluster_time, window);
             }
-            // The in-flight batch may refer to this index, and its response would go to whichever local bucket reuses
-            // it.
-            let is_in_flight = self.in_flight.is_some() && entry.last_draft == self.drafts;
+            // The response to a batch in flight would go to whichever local bucket reuses the index.
+            let is_in_flight = entry.is_in_flight;
             // A reference count of 1 means that only this entry refers to the local bucket.
             if entry.is_evictable() && !is_in_flight && Arc::strong_count(&entry.local_bucket) == 1 {
                 let index = entry.local_bucket.index;

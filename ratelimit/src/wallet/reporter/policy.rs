@@ -41,12 +41,21 @@ pub(super) enum Load {
     Steady,
 }
 
+/// Where a bucket is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Users {
+    /// Only on this node, as far as it knows, so a small limit need not be divided.
+    Here,
+    Anywhere,
+}
+
 impl Policy {
-    pub(super) fn choose(terms: &Terms, wallet: &SharedState, load: Load) -> Self {
+    pub(super) fn choose(terms: &Terms, wallet: &SharedState, load: Load, users: Users) -> Self {
         if terms.refill == Refill::Paced {
             return Self::PerRequest(Grant::Paced);
         }
-        if wallet.uses_exact_leases() && terms.is_too_small_to_divide(wallet.node_count()) {
+        let is_too_small = users == Users::Anywhere && terms.is_too_small_to_divide(wallet.node_count());
+        if is_too_small && wallet.uses_exact_leases(terms.refill) {
             return Self::PerRequest(Grant::Exact);
         }
         let can_share = terms.enforcement == Enforcement::Strict
@@ -94,12 +103,17 @@ mod tests {
             (TotalTokens, 9,     EverySecond, Strict,      3,     true,        Steady, Shared(EverySecond)),
         ];
         for (unit, limit, refill, enforcement, nodes, is_distributed, load, expected) in cases {
-            let terms = Terms { unit, enforcement, limit, refill, idle_ms: None, has_slots: false };
+            let terms =
+                Terms { unit, enforcement, limit, refill, idle_ms: None, has_slots: false, stock_ms: None };
             let wallet = SharedState::new();
             wallet.enable_exact_leases();
             wallet.set_node_count(nodes);
             wallet.set_cluster_time(is_distributed.then_some(Timestamp(1_000)), NodeTime(0));
-            assert_eq!(Policy::choose(&terms, &wallet, load), expected, "{terms:?}, {nodes} nodes, {load:?}");
+            assert_eq!(
+                Policy::choose(&terms, &wallet, load, Users::Anywhere),
+                expected,
+                "{terms:?}, {nodes} nodes, {load:?}"
+            );
         }
     }
 }

@@ -2,16 +2,17 @@
 //!
 //! Every applied batch extends the time for which the leases may be spent, `valid_until`.
 
+use std::iter;
 use std::sync::Arc;
 
 use super::Reporter;
 use super::clocks::Clocks;
 use super::items::{ItemContext, ItemTarget};
 use super::local_bucket_state::NextLease;
-use super::send::{HEARTBEAT_MS, InFlightBatch};
+use super::send::{HEARTBEAT_MS, InFlightBatch, MAX_ITEMS};
 use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
-use crate::quota_state::command::{Batch, Item, Keep, SessionId};
+use crate::quota_state::command::{Item, Keep, SessionId};
 use crate::quota_state::outcome::{
     BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, LeaseState, NotificationReason, Verdict,
 };
@@ -27,26 +28,37 @@ use crate::window::Refill;
 const EXPIRED: NodeTime = NodeTime(1);
 
 impl Reporter {
-    /// Applies the response to the in-flight batch, and ignores any other. Returns the waits that have ended.
+    /// Applies the response to the oldest batch in flight, and ignores any other. Returns the waits that have ended.
     pub(in crate::wallet) fn handle(&mut self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
-        let is_awaited = response.session == self.session
-            && self.in_flight.as_ref().is_some_and(|flight| flight.batch.sequence == response.sequence);
-        if !is_awaited {
-            return results;
-        }
-        let Some(flight) = self.in_flight.take() else { return results };
+        let is_alone = self.in_flight.len() == 1;
+        let is_awaited = |flight: &&mut InFlightBatch| {
+            response.session == self.session && flight.batch.sequence == response.sequence
+        };
+        let Some(flight) = self.in_flight.front_mut().filter(is_awaited) else { return results };
 
+        if let BatchVerdict::OutOfSequence { expected } = response.verdict
+            && expected < flight.batch.sequence
+        {
+            // The batch had overtaken the previous one, which has been applied since.
+            if flight.is_follow_up && self.applied_at.is_some_and(|applied_at| response.at <= applied_at) {
+                flight.resend_at = now;
+                return results;
+            }
+            // The leader is missing earlier batches. Resend this one under the number that it expects.
+            if is_alone {
+                self.sequence = expected;
+                flight.batch.sequence = expected;
+                flight.resend_at = now;
+                return results;
+            }
+        }
+
+        let Some(flight) = self.end_flight() else { return results };
         match response.verdict {
             BatchVerdict::Applied => self.on_applied(&flight, response, now, &mut results),
             BatchVerdict::TooLarge => self.requeue(flight, now),
-            BatchVerdict::OutOfSequence { expected } if expected < flight.batch.sequence => {
-                // The leader is missing earlier batches. Resend this one under the number that it expects.
-                self.sequence = expected;
-                let batch = Batch { sequence: expected, ..flight.batch };
-                self.in_flight = Some(InFlightBatch { batch, resend_at: now, ..flight });
-            }
-            // Another process has used this session, or the session is closed.
+            // Another process has used this session, the session is closed, or the batches cannot be numbered anew.
             BatchVerdict::OutOfSequence { .. } | BatchVerdict::NoSession => {
                 self.on_session_lost(flight, now, &mut results);
             }
@@ -64,6 +76,9 @@ impl Reporter {
         results: &mut Vec<WaitResult>,
     ) {
         self.update_round_trip(flight, now);
+        if self.changed.len() > MAX_ITEMS {
+            self.changed.clear(); // Under steady follow-ups, no new batch clears the leases that got no item.
+        }
         if fault::planted(PlantedFault::RowsSentTwice) && flight.copies > 1 {
             self.requeue_rows(flight.batch.rows.clone());
         }
@@ -165,7 +180,7 @@ impl Reporter {
     fn on_lease_state(&mut self, item: &Item, context: ItemContext, state: &LeaseState, clocks: Clocks) {
         let round_trip_ms = self.round_trip_ms;
         // The response may be out of date if a `Changed` notification for its lease arrived before it.
-        let is_stale = self.changed.contains(&state.lease);
+        let is_stale = self.changed.remove(&state.lease);
         let Some(entry) = self.entry(context.index) else { return };
 
         entry.install(item, context, state, clocks);
@@ -184,6 +199,9 @@ impl Reporter {
             let must_resize = is_stale && entry.leases[position].is_share();
             if state.recalled || must_resize {
                 entry.leases[position].recalled = true;
+            }
+            if state.recalled {
+                entry.yield_stock(clocks.now);
             }
             self.leases.insert(state.lease, context.index);
         }
@@ -226,10 +244,14 @@ impl Reporter {
     fn on_session_lost(&mut self, flight: InFlightBatch, now: NodeTime, results: &mut Vec<WaitResult>) {
         // A batch that was sent once and refused was not applied. A resent batch may have been, so its rows are dropped
         // to avoid counting them twice.
-        if flight.copies == 1 {
-            self.requeue_rows(flight.batch.rows);
-        } else {
-            self.unsure_rows += flight.batch.rows.len() as u64;
+        let mut flights = vec![flight];
+        flights.extend(iter::from_fn(|| self.end_flight()));
+        for flight in flights {
+            if flight.copies == 1 {
+                self.requeue_rows(flight.batch.rows);
+            } else {
+                self.unsure_rows += flight.batch.rows.len() as u64;
+            }
         }
         self.mark_lost();
         let shared = Arc::clone(&self.shared);
@@ -270,7 +292,7 @@ impl Reporter {
             return;
         }
         // Remember this for `on_lease_state`, because the response to the in-flight batch may be older.
-        if notification.reason == NotificationReason::Changed && self.in_flight.is_some() {
+        if notification.reason == NotificationReason::Changed && !self.in_flight.is_empty() {
             self.changed.insert(notification.lease);
         }
         let Some(index) = self.leases.get(&notification.lease).copied() else { return };
@@ -278,7 +300,10 @@ impl Reporter {
         let Some(entry) = self.entry(index) else { return };
         let Some(position) = entry.find(notification.lease) else { return };
         match notification.reason {
-            NotificationReason::Recalled => entry.leases[position].recalled = true,
+            NotificationReason::Recalled => {
+                entry.leases[position].recalled = true;
+                entry.yield_stock(now);
+            }
             // The share's size must change, and the node learns it by sending an item, as after a recall.
             NotificationReason::Changed if entry.leases[position].is_share() => {
                 entry.leases[position].recalled = true;

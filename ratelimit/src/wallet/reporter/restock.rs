@@ -48,10 +48,11 @@ impl LocalBucketState {
         }
     }
 
-    /// Sets `last_grant`, and has the reporter notified when the balance falls below half of it (the low watermark).
+    /// Sets `last_grant`, and has the reporter notified when the balance falls below half of it, or below what a stock
+    /// needs (the low watermark).
     pub(super) fn set_last_grant(&mut self, amount: Amount) {
         self.last_grant = amount;
-        self.current().handle.balance.set_low_watermark(amount / 2);
+        self.current().handle.balance.set_low_watermark((amount / 2).max(self.stock_for_arrivals()));
     }
 
     /// Schedules another lease request, because the leader says that an amount has become free. In a bucket that

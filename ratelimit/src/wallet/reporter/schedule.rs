@@ -23,6 +23,11 @@ const IDLE_HORIZONS: u64 = 12;
 /// The max idle time of a lease on a budget per agent session. Larger: the session's idle timeout, which starts after
 /// that, ends late. Smaller: an agent waits for a lease after each pause.
 const MAX_SESSION_LEASE_MS: u64 = 30_000;
+/// Beyond this many local buckets, the lease of a caller who came once is returned after `SINGLE_USE_MS`.
+/// Larger: such callers take more memory. Smaller: a quiet node's callers wait for a new lease too.
+const CROWDED_LOCAL_BUCKETS: u32 = 10_000;
+/// Larger: a crowd takes more memory. Smaller: the second request of a conversation waits for a new lease.
+const SINGLE_USE_MS: u64 = 5_000;
 /// A lease that is unused for this many horizons needs no successor in the next window.
 /// Larger: callers who have left get leases. Smaller: slow callers wait when a window begins.
 const UNUSED_HORIZONS: u64 = 2;
@@ -35,7 +40,15 @@ impl LocalBucketState {
 
     /// How long a lease may be unused before it is returned.
     fn release_after_ms(&self, round_trip_ms: u64) -> u64 {
-        let max_unused_ms = self.horizons_ms(IDLE_HORIZONS, round_trip_ms);
+        if let Some(stock_ms) = self.stock_ms() {
+            return stock_ms;
+        }
+        let mut max_unused_ms = self.horizons_ms(IDLE_HORIZONS, round_trip_ms);
+        // Indexes are reused, so a high one means that the wallet has, or had, many local buckets.
+        let is_crowded = self.local_bucket.index >= CROWDED_LOCAL_BUCKETS;
+        if is_crowded && self.first_used_at.is_none_or(|first| self.used_at.since(first) < SINGLE_USE_MS) {
+            max_unused_ms = max_unused_ms.min(SINGLE_USE_MS);
+        }
         match self.local_bucket.idle_ms() {
             // The lease of an agent session delays the bucket's idle timeout by at most a quarter.
             Some(timeout_ms) => max_unused_ms.min(timeout_ms / 4).min(MAX_SESSION_LEASE_MS),
@@ -45,7 +58,8 @@ impl LocalBucketState {
 
     /// Whether the local bucket was used recently.
     pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
-        now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
+        let is_recent = now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms);
+        is_recent || self.has_stock() || !self.waiting.is_empty()
     }
 
     /// Whether the local bucket has been unused for long enough to return its lease.
@@ -60,7 +74,8 @@ impl LocalBucketState {
         if self.is_sharing() {
             return None; // Shares of later windows are requested by `windows_to_request`.
         }
-        if self.local_bucket.terms().is_too_small_to_divide(self.current().handle.shared.node_count()) {
+        let node_count = self.current().handle.shared.node_count();
+        if !self.has_stock() && self.local_bucket.terms().is_too_small_to_divide(node_count) {
             return None; // An unused lease would be missing on the other nodes.
         }
         // `window` is in cluster time. `until` is when the lease ends on this node's clock.
@@ -109,6 +124,10 @@ impl LocalBucketState {
         let shrink = self.shrink_check_at(round_trip_ms);
 
         let events = [rollover, window_end, idle, retry, unleased_report, surplus, shrink, self.return_at];
-        events.into_iter().chain([self.prefetch_at(), self.shares_due_at(now)]).flatten().min()
+        events
+            .into_iter()
+            .chain([self.prefetch_at(), self.shares_due_at(now), self.stock_retry_at()])
+            .flatten()
+            .min()
     }
 }

@@ -1,5 +1,5 @@
-//! Builds batches from the local buckets that have changed. One batch is in flight at a time, and it is resent until it
-//! gets a response.
+//! Builds batches from the local buckets that have changed. A batch is resent until it gets a response. Meanwhile, a
+//! wallet that is far from its leader sends *follow-ups* for other local buckets.
 //!
 //! `index` identifies a local bucket in the reporter, and its `entry` is the reporter's state for it.
 //!
@@ -11,6 +11,8 @@ use std::mem;
 use super::Reporter;
 use super::items::{Draft, ItemContext};
 use crate::quota_state::command::Batch;
+use crate::quota_state::limits::MAX_BATCHES_IN_FLIGHT;
+use crate::quota_state::rows::{Row, RowKey};
 use crate::quota_state::{VALIDITY_MS, limits};
 use crate::time::NodeTime;
 use crate::wallet::Heartbeats;
@@ -50,25 +52,28 @@ pub(super) struct InFlightBatch {
     pub(super) resend_at: NodeTime,
     /// How many times the batch was sent.
     pub(super) copies: u32,
+    /// Whether it was sent while an earlier batch was in flight, and so may have overtaken that one.
+    pub(super) is_follow_up: bool,
 }
 
 impl Reporter {
-    /// The batch to send now: a new one, or the in-flight one if it is time to resend it.
+    /// The batch to send now: one in flight if it is time to resend it, or a new one.
     pub(in crate::wallet) fn poll(&mut self, now: NodeTime) -> Option<Batch> {
         if self.is_lost {
             return None;
         }
-        let resend_ms = RESEND_MS.max(ROUND_TRIPS * self.round_trip_ms);
-        if let Some(flight) = &mut self.in_flight {
-            if now < flight.resend_at {
-                return None;
-            }
-            flight.resend_at = now.plus(resend_ms);
+        let resend_at = now.plus(self.resend_ms());
+        if let Some(flight) = self.in_flight.iter_mut().find(|flight| flight.resend_at <= now) {
+            flight.resend_at = resend_at;
             flight.copies = flight.copies.saturating_add(1);
             return Some(flight.batch.clone());
         }
+        if !self.in_flight.is_empty() {
+            return self.follow_up(now);
+        }
 
         self.shared.clear_urgent();
+        self.changed.clear(); // The response to this batch is newer than any notification so far.
         self.collect_changes(now);
         let draft = self.draft(now);
         let rows = self.take_rows();
@@ -85,17 +90,66 @@ impl Reporter {
             return None;
         }
 
+        Some(self.begin_flight(draft, rows, now))
+    }
+
+    /// A further batch for the urgent local buckets that no batch in flight has.
+    fn follow_up(&mut self, now: NodeTime) -> Option<Batch> {
+        // Spacing the batches over a round trip keeps a place free for the next one.
+        let pause_ms = self.round_trip_ms.div_ceil(MAX_BATCHES_IN_FLIGHT as u64 - 1);
+        let has_place = self.in_flight.len() < MAX_BATCHES_IN_FLIGHT;
+        let is_leader_silent = self.in_flight.front()?.copies > 1;
+        let is_too_soon = now.since(self.in_flight.back()?.sent_at) < pause_ms;
+        if !self.sends_follow_ups || !has_place || is_leader_silent || is_too_soon {
+            return None;
+        }
+
+        self.shared.clear_urgent();
+        self.collect_changes(now);
+        let is_free =
+            |index: &u32| self.entries[*index as usize].as_ref().is_some_and(|entry| !entry.is_in_flight);
+        if !self.urgent.iter().any(is_free) {
+            return None;
+        }
+        let draft = self.draft(now);
+        if draft.items.is_empty() {
+            return None;
+        }
+        let has_rows_in_flight = self.in_flight.iter().any(|flight| !flight.batch.rows.is_empty());
+        let rows = if has_rows_in_flight { Vec::new() } else { self.take_rows() };
+        Some(self.begin_flight(draft, rows, now))
+    }
+
+    fn begin_flight(&mut self, draft: Draft, rows: Vec<(RowKey, Row)>, now: NodeTime) -> Batch {
         self.sequence += 1;
-        self.changed.clear(); // The response to this batch is newer than any notification so far.
         let batch = Batch { session: self.session, sequence: self.sequence, items: draft.items, rows };
-        self.in_flight = Some(InFlightBatch {
+        self.in_flight.push_back(InFlightBatch {
             batch: batch.clone(),
             contexts: draft.contexts,
             sent_at: now,
-            resend_at: now.plus(resend_ms),
+            resend_at: now.plus(self.resend_ms()),
             copies: 1,
+            is_follow_up: !self.in_flight.is_empty(),
         });
-        Some(batch)
+        batch
+    }
+
+    fn resend_ms(&self) -> u64 {
+        RESEND_MS.max(ROUND_TRIPS * self.round_trip_ms)
+    }
+
+    /// Removes the oldest batch in flight, which lets its local buckets into another.
+    pub(super) fn end_flight(&mut self) -> Option<InFlightBatch> {
+        let flight = self.in_flight.pop_front()?;
+        for context in &flight.contexts {
+            if let Some(entry) = self.entry(context.index) {
+                entry.is_in_flight = false;
+            }
+        }
+        if !self.urgent.is_empty() {
+            self.shared.set_urgent();
+        }
+        Some(flight)
     }
 
     /// A wallet that is about to take over sends a heartbeat at once. If its leader is unreachable too, the node then
@@ -107,7 +161,7 @@ impl Reporter {
         self.heartbeats = heartbeats;
     }
 
-    /// Adds urgent requests for first leases to the in-flight batch, and returns the batch if it has grown.
+    /// Adds urgent requests for first leases to the newest batch, and returns the batch if it has grown.
     ///
     /// A batch is first sent only after the journal has been flushed, and this is called in between. The added items
     /// report no spend, so they need no flush of their own.
@@ -117,7 +171,7 @@ impl Reporter {
             return None;
         }
 
-        let flight = self.in_flight.as_mut()?;
+        let flight = self.in_flight.back_mut()?;
         let mut draft =
             Draft { items: mem::take(&mut flight.batch.items), contexts: mem::take(&mut flight.contexts) };
         let items_before = draft.items.len();
@@ -127,6 +181,7 @@ impl Reporter {
             if has_room
                 && let Some(entry) = self.entry(index)
                 && entry.last_draft != draft_number
+                && !entry.is_in_flight
                 && entry.has_nothing_to_report()
             {
                 entry.in_urgent = false;
@@ -135,7 +190,7 @@ impl Reporter {
                 self.urgent.push_back(index); // Leave it for the next batch.
             }
         }
-        let flight = self.in_flight.as_mut()?;
+        let flight = self.in_flight.back_mut()?;
         flight.batch.items = draft.items;
         flight.contexts = draft.contexts;
         (flight.batch.items.len() > items_before).then(|| flight.batch.clone())
@@ -207,21 +262,30 @@ impl Reporter {
     fn draft(&mut self, now: NodeTime) -> Draft {
         let mut draft = Draft::default();
         self.drafts += 1;
+        let mut still_urgent = Vec::new();
+        let mut still_to_report = Vec::new();
         while draft.items.len() < self.max_items {
             let urgent_index = self.urgent.pop_front();
             let Some(index) = urgent_index.or_else(|| self.reports.pop_front()) else { break };
 
+            let draft_number = self.drafts;
             let Some(entry) = self.entry(index) else { continue };
-            if urgent_index.is_some() {
-                entry.in_urgent = false;
-            } else {
-                entry.in_reports = false;
+            let is_in_earlier_batch = entry.is_in_flight && entry.last_draft != draft_number;
+            match (urgent_index.is_some(), is_in_earlier_batch) {
+                (true, true) => still_urgent.push(index),
+                (false, true) => still_to_report.push(index),
+                (true, false) => entry.in_urgent = false,
+                (false, false) => entry.in_reports = false,
             }
-            self.add_to(&mut draft, index, now);
+            if !is_in_earlier_batch {
+                self.add_to(&mut draft, index, now);
+            }
         }
         if !self.urgent.is_empty() {
             self.shared.set_urgent();
         }
+        self.urgent.extend(still_urgent);
+        self.reports.extend(still_to_report);
         draft
     }
 
@@ -235,7 +299,9 @@ impl Reporter {
         if draining {
             entry.prepare_to_close();
         }
+        let items_before = draft.items.len();
         entry.add_items(draft, now, round_trip_ms);
+        entry.is_in_flight = draft.items.len() > items_before;
         self.reschedule(index, now);
     }
 }

@@ -22,6 +22,13 @@ impl LocalBucketState {
     pub(super) fn refuse_overload(&mut self, amount: Amount, now: NodeTime) -> Option<u64> {
         let taken = self.current().taken();
         let backlog = self.backlog;
+        if self.max_backlog_at_home().is_some_and(|max| backlog > 0 && backlog.saturating_add(amount) > max) {
+            if let Some(state) = &mut self.share_state {
+                state.sizer.add_past_demand(amount);
+            }
+            let terms = self.local_bucket.terms();
+            return Some(terms.refill.fast_fill_ms()?.div_ceil(terms.capacity().max(1)));
+        }
         let Some(state) = &mut self.share_state else { return None };
         let share = state.current_share?;
         // A share that is as large as the node asked for shows no overload. An empty one has no rate to compute with.

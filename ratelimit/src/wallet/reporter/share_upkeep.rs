@@ -87,13 +87,14 @@ impl LocalBucketState {
         let reserved = self.current().handle.balance.lease.counters().held().unwrap_or(0);
         let has_requests = self.backlog > 0 || reserved > 0;
         let is_idle = now.since(self.used_at) >= BUSY_MS.max(fill_ms);
-        if !has_requests && (is_idle || self.is_wasteful(recent, request_size, fill_ms)) {
+        let stock = if self.has_rolling_share() { 0 } else { self.stock_size() };
+        if !has_requests && stock == 0 && (is_idle || self.is_wasteful(recent, request_size, fill_ms)) {
             return ShareDecision::StopUntil(now);
         }
 
         // Running requests occupy part of a rolling share, but no part of a later window's share.
         let occupied = if self.has_rolling_share() { reserved } else { 0 };
-        let size = recent.share_size(self.backlog, fill_ms).saturating_add(occupied);
+        let size = recent.share_size(self.backlog, fill_ms).saturating_add(occupied).max(stock);
         let Some(state) = &mut self.share_state else { return ShareDecision::StopUntil(now) };
         state.sizer.update_wanted_size(size.clamp(request_size.min(MAX_AMOUNT), MAX_AMOUNT), now);
         ShareDecision::Want(state.sizer.wanted_size())

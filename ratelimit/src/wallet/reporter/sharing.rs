@@ -83,7 +83,11 @@ impl LocalBucketState {
     fn load(&self, now: NodeTime) -> Load {
         let is_steady = (self.waits.paused_until..self.waits.steady_until).contains(&now);
         let has_lease = self.current().id().is_some();
-        if is_steady && has_lease { Load::Steady } else { Load::Light }
+        // Only a share can be leased several windows ahead.
+        let is_stock_share = self.has_stock()
+            && self.local_bucket.refill() == Refill::EverySecond
+            && now >= self.waits.paused_until;
+        if (is_steady || is_stock_share) && has_lease { Load::Steady } else { Load::Light }
     }
 
     /// Whether the bucket is so small that a share of one request for every node would take more than half of it.

@@ -44,6 +44,7 @@ impl LocalBucketState {
             .max(for_target)
             .max(for_reservation)
             .saturating_add(self.min_for_distant_leader())
+            .max(self.stock_size())
     }
 
     /// What `KEPT_REQUESTS` requests cost, judging by the last one that was settled.
@@ -66,7 +67,9 @@ impl LocalBucketState {
     pub(super) fn shrink_check_at(&self, round_trip_ms: u64) -> Option<NodeTime> {
         let counters = self.current().handle.balance.lease.counters();
         let unspent = counters.avail.saturating_add(counters.held().unwrap_or(0));
-        if self.policy != Policy::Stocked(SizedFor::Spend) || unspent <= self.min_kept() {
+        let can_shrink =
+            self.policy == Policy::Stocked(SizedFor::Spend) || (self.has_stock() && !self.is_sharing());
+        if !can_shrink || unspent <= self.min_kept() {
             return None;
         }
         let period_ms = SHRINK_AFTER_MS + SHRINK_ROUND_TRIPS * round_trip_ms;

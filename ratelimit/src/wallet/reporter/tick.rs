@@ -53,6 +53,8 @@ impl Reporter {
         let mut is_urgent = has_share_news || has_switched_lease || entry.has_surplus(now);
         // A lease that is larger than needed returns the excess with the next regular report.
         let mut has_amount_to_return = entry.check_for_unneeded(now, round_trip_ms);
+        has_amount_to_return |= entry.is_stock_retry_due(now);
+        is_urgent |= entry.has_uncounted_exact_spend();
         if must_report_unleased {
             entry.owed_at = None; // Set again when the spend is reported.
             is_urgent = true;
@@ -93,7 +95,7 @@ impl Reporter {
     /// Whether the wallet is draining, and has nothing left to report.
     pub(in crate::wallet) fn drained(&self) -> bool {
         self.shared.is_draining()
-            && self.in_flight.is_none()
+            && self.in_flight.is_empty()
             && self.rows.is_empty()
             && !self.shared.expects_rows()
             && self.entries.iter().flatten().all(LocalBucketState::is_empty)

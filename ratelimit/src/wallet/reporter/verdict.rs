@@ -33,12 +33,19 @@ impl LocalBucketState {
         let heartbeat_at = now.plus(HEARTBEAT_MS);
         let patience_ms = context.request.and_then(|request| request.patience_ms);
         match state.verdict {
-            Verdict::Granted if patience_ms.is_some() => self.expect_use(now),
+            Verdict::Granted if patience_ms.is_some() => {
+                // The grant is not counted yet, so its spend must reach the reporter at once.
+                self.current().handle.balance.set_refilled(true);
+                self.expect_use(now);
+            }
             Verdict::Granted => {}
             // An exact lease was granted, and may be used from the time at which the bucket has refilled it.
             Verdict::Counted { from } => self.expect_use(clocks.latest(from)),
             Verdict::Share { size } => {
                 self.responded_at = now;
+                if size < item.target.wanted().min(self.local_bucket.terms().capacity()) {
+                    self.yield_stock(now);
+                }
                 if let Some(position) = self.find(state.lease) {
                     self.set_share_size(position, size, item.target.wanted());
                 }

@@ -36,6 +36,8 @@ pub(crate) struct Harness {
     pub(crate) budget: Budget,
     /// One node per region that leases directly from the global quota state.
     pub(crate) direct: Vec<Node>,
+    /// The voters that each group reports.
+    pub(crate) voters: Vec<NodeId>,
     /// The encoded region commands, as stored in the log.
     pub(crate) log: Vec<Vec<u8>>,
 }
@@ -71,6 +73,7 @@ impl Harness {
             quota_states: [(GLOBAL, world)].into(),
             budget,
             direct: vec![],
+            voters: vec![],
             log: vec![],
         };
         bench.limit(LIMIT);
@@ -135,9 +138,13 @@ impl Harness {
         Node { quota_state, session }
     }
 
-    pub(crate) fn report(&self, group: SessionId) -> Option<RegionCommand> {
-        let report = self.quota_states[&group].borrower()?.report.clone()?;
-        Some(RegionCommand::Report { group, voters: vec![], report })
+    /// The commands that deliver a group's pending reports, oldest first.
+    pub(crate) fn reports(&self, group: SessionId) -> Vec<RegionCommand> {
+        let Some(borrower) = self.quota_states[&group].borrower() else { return Vec::new() };
+        borrower
+            .pending_reports()
+            .map(|report| borrower.report_command(group, self.voters.clone(), report))
+            .collect()
     }
 
     pub(crate) fn notices(&self, group: SessionId) -> Option<RegionCommand> {
@@ -146,13 +153,14 @@ impl Harness {
     }
 
     pub(crate) fn deliver_report(&mut self, group: SessionId) {
-        let Some(command) = self.report(group) else { return };
-        if let RegionCommand::Report { report, .. } = &command
-            && let Some(before) = self.quota_states[&group].command_before_report(group, report.sequence)
-        {
-            self.apply(GLOBAL, before);
+        for command in self.reports(group) {
+            if let RegionCommand::Report { report, .. } | RegionCommand::FollowUp { report, .. } = &command
+                && let Some(before) = self.quota_states[&group].command_before_report(group, report.sequence)
+            {
+                self.apply(GLOBAL, before);
+            }
+            self.apply(GLOBAL, command);
         }
-        self.apply(GLOBAL, command);
     }
 
     pub(crate) fn deliver_notices(&mut self, group: SessionId) {

@@ -4,8 +4,10 @@ mod forfeits;
 mod harness;
 mod jobs;
 mod overrides;
+mod pairs;
 mod rules;
 mod seeded;
+mod stock;
 #[path = "../../../src/test_rng.rs"]
 mod test_rng;
 

@@ -6,6 +6,7 @@ use tollgate_ratelimit::quota_state::command::{Item, NodeId, SessionId, Target};
 use tollgate_ratelimit::quota_state::outcome::Verdict::{Granted, Share, Unreachable};
 use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::quota_state::rows::Cursor;
+use tollgate_ratelimit::quota_state::{Behavior, OldRule};
 use tollgate_ratelimit::window::{Rolling, Window};
 use tollgate_ratelimit::{Outcome, Row, RowKey};
 
@@ -16,8 +17,15 @@ const LARGE: u64 = 6_000_000_000;
 /// The advance in tokens of a group without demand.
 const MIN_ADVANCE: u64 = 250_000;
 
+/// The behavior of release 0.3.0.
+pub(super) const WITHOUT_STOCK: Behavior =
+    Behavior::CURRENT.with(OldRule::OneBatchInFlight).with(OldRule::NoRegionalStock);
+
 fn configured(window: Window, limit: u64, rules: Rules) -> (Harness, [Node; 3]) {
-    let mut sim = Harness::new(window);
+    configure(Harness::new(window), limit, rules)
+}
+
+pub(super) fn configure(mut sim: Harness, limit: u64, rules: Rules) -> (Harness, [Node; 3]) {
     sim.apply(GLOBAL, RegionCommand::Configure(rules));
     sim.limit(limit);
     let nodes = [0, 1, 2].map(|region| sim.create_group(region).expect("the first"));
@@ -103,7 +111,9 @@ fn rows_of_a_lost_group_are_recovered_once() {
 #[test]
 fn log_and_snapshot_encodings_are_stable() {
     let window = Window::Rolling(Rolling { period_ms: 1_000, burst: LIMIT });
-    let (mut sim, all @ [ap, eu, _]) = configured(window, LIMIT, Rules::default());
+    let mut sim = Harness::new(window);
+    sim.global_mut().set_behavior(WITHOUT_STOCK);
+    let (mut sim, all @ [ap, eu, _]) = configure(sim, LIMIT, Rules::default());
     let lease = sim.ask(ap, "alice", 10).unwrap().lease;
     let share = Item { need: 1, ..item(Target::Share { lease, wanted: 200, refilled: 0 }) };
     assert!(matches!(sim.send(ap, share).unwrap().verdict, Share { .. }));

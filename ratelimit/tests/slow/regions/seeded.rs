@@ -96,7 +96,7 @@ impl Run {
                 self.check();
             }
             60..115 if !self.open.is_empty() => self.settle(),
-            115..130 => self.in_flight.extend(sim.report(group).map(|report| (GLOBAL, report))),
+            115..130 => self.in_flight.extend(sim.reports(group).into_iter().map(|report| (GLOBAL, report))),
             130..140 => self.in_flight.extend(sim.notices(group).map(|notices| (group, notices))),
             140..150 if !self.in_flight.is_empty() => {
                 let (to, message) = pick(rng, &self.in_flight[self.in_flight.len().saturating_sub(4)..]);

@@ -8,19 +8,24 @@
 //!   longer `DISCONNECTED_AFTER_MS` without a confirmation, and then refills rolling buckets on its own.
 //! - A bucket's `supply.total` is all that the group has borrowed or refilled, less what it has returned.
 
+mod follow_ups;
 mod notices;
 mod refuse;
 mod report;
 mod restore;
+mod stock;
+mod stock_expiry;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use self::follow_ups::FollowUps;
 pub(in crate::quota_state) use self::restore::UnconfirmedRestore;
+use self::stock::Stocks;
 use super::messages::{Advance, Availability, Report, Urgency};
 use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
-use crate::budget::BudgetId;
+use crate::budget::{BudgetId, Key};
 use crate::quota_state::accounts::{BucketIndex, base_capacity};
 use crate::quota_state::rows::{Row, RowKey};
 use crate::quota_state::{Budget, QuotaState};
@@ -44,12 +49,12 @@ const PARTITIONED_AFTER_MS: u64 = 4_000;
 pub struct Borrower {
     /// The number of notices applied.
     pub notices_applied: u64,
-    /// The report that the global quota state has not confirmed yet.
+    /// The oldest report that the global quota state has not confirmed yet.
     pub report: Option<Report>,
     /// The number of confirmed reports, and the local time of the last confirmation.
     confirmed_reports: u64,
     confirmed_at: Timestamp,
-    /// When the last report was drafted.
+    /// When `report` was drafted, or else the last report.
     drafted_at: Timestamp,
     /// The end of the grant permit. Advances apply only to windows that begin before this time.
     until: Timestamp,
@@ -68,6 +73,18 @@ pub struct Borrower {
     changed: BTreeSet<BucketIndex>,
     /// Usage totals for the ledger ("rows") that are not yet reported.
     rows: BTreeMap<RowKey, Row>,
+    /// `None` until the notice `KeepStock`.
+    #[serde(skip)]
+    pub(in crate::quota_state) extension: Option<BorrowerExtension>,
+}
+
+/// The fields of a [`Borrower`] that exist since data format 10. They have a snapshot section of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::quota_state) struct BorrowerExtension {
+    follow_ups: FollowUps,
+    stocks: Stocks,
+    /// By budget and key, the most that the group may take from a bucket with a lower override.
+    override_advances: BTreeMap<BudgetId, BTreeMap<Key, Amount>>,
 }
 
 /// The group's lease on one bucket.
@@ -110,13 +127,16 @@ struct Recalled {
 }
 
 impl Borrower {
-    /// Whether the next report is due. Only one report is pending at a time, and an urgent change does not wait for the
-    /// interval.
+    /// Whether the next report is due. An urgent change waits neither for the interval nor for a pending report.
     pub fn is_due(&self, now: Timestamp) -> bool {
+        if self.is_behind {
+            return false;
+        }
+        if self.report.is_some() {
+            return self.is_follow_up_due(now);
+        }
         let pause_ms = if self.changed.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
-        self.report.is_none()
-            && !self.is_behind
-            && (!self.urgent.is_empty() || now.since(self.drafted_at) >= pause_ms)
+        !self.urgent.is_empty() || now.since(self.drafted_at) >= pause_ms
     }
 
     /// Whether a report has been unconfirmed for several seconds.
@@ -132,22 +152,18 @@ impl Borrower {
 
     /// The number of rows that the global quota state has not confirmed.
     pub fn unconfirmed_rows(&self) -> usize {
-        self.rows.len() + self.report.as_ref().map_or(0, |report| report.rows.len())
+        self.rows.len() + self.pending_reports().map(|report| report.rows.len()).sum::<usize>()
     }
 
     /// The rows that the global quota state lacks, given that it has applied `applied_reports` of the group's reports.
     /// `None` if it has applied more than this replica knows of, because the replica is then too old to tell.
     pub fn unreported_rows(&self, applied_reports: u64) -> Option<Vec<(RowKey, Row)>> {
-        let pending = self.report.as_ref();
-        let drafted = pending.map_or(self.confirmed_reports, |report| report.sequence);
-        if drafted < applied_reports {
+        if self.drafted_reports() < applied_reports {
             return None;
         }
 
-        let mut rows = match pending {
-            Some(report) if report.sequence > applied_reports => report.rows.clone(),
-            Some(_) | None => Vec::new(),
-        };
+        let unapplied = self.pending_reports().filter(|report| report.sequence > applied_reports);
+        let mut rows: Vec<_> = unapplied.flat_map(|report| report.rows.iter().cloned()).collect();
         rows.extend(self.rows.iter().map(|(key, row)| (key.clone(), *row)));
         Some(rows)
     }
@@ -180,20 +196,22 @@ impl QuotaState {
         borrower.changed.insert(bucket);
     }
 
-    /// The group's advance on a bucket. A bucket whose override is below the budget's limit has none.
+    /// The group's advance on a bucket. With an override below the budget's limit, it is smaller and has no rate.
     fn advance_of(&self, bucket_index: BucketIndex) -> Advance {
         let bucket = &self.accounts[bucket_index];
-        match self.borrower() {
-            Some(borrower) if !self.accounts.budgets[&bucket.budget].is_reduced(&bucket.key) => {
-                borrower.advance(bucket.budget)
-            }
-            Some(_) | None => Advance::default(),
+        let Some(borrower) = self.borrower() else { return Advance::default() };
+        let advance = borrower.advance(bucket.budget);
+        if !self.accounts.budgets[&bucket.budget].is_reduced(&bucket.key) {
+            return advance;
         }
+        let amounts = borrower.extension.as_ref().and_then(|own| own.override_advances.get(&bucket.budget));
+        let max = amounts.and_then(|amounts| amounts.get(&bucket.key)).copied().unwrap_or(0);
+        Advance { amount: advance.amount.min(max), rate: 0 }
     }
 
-    /// What the group tries to hold of a bucket that is in use. This is the budget's advance, scaled down if an
-    /// override lowers the bucket's capacity: half the capacity gives half the advance.
-    fn stock_level(&self, bucket: BucketIndex) -> Amount {
+    /// What the group tries to hold of a bucket that is in use. This is its advance. If an override lowers the bucket's
+    /// capacity, it is at least the budget's advance scaled down: half the capacity gives half the advance.
+    fn restock_level(&self, bucket: BucketIndex) -> Amount {
         let budget = self.accounts[bucket].budget;
         let advance = self.borrower().map_or(0, |borrower| borrower.advance(budget).amount);
         let bucket_capacity = base_capacity(self.accounts.rule_of(bucket));
@@ -203,7 +221,7 @@ impl QuotaState {
         }
         let reduced =
             (u128::from(advance) * u128::from(bucket_capacity)).div_ceil(u128::from(budget_capacity));
-        Amount::try_from(reduced).unwrap_or(advance)
+        Amount::try_from(reduced).unwrap_or(advance).max(self.advance_of(bucket).amount)
     }
 
     /// Queues a row for the next report.
@@ -304,6 +322,7 @@ impl QuotaState {
         if let Some(share) = self.shares.borrowed(bucket) {
             self.return_to_global(bucket, self.unlent(bucket), share.size);
         }
+        self.return_expired_stock(bucket);
         // Report at once if the bucket runs low, unless the global quota state is known to have nothing to lend.
         if self.restock_amount(bucket) > 0
             && self.current_availability(bucket).is_none_or(|availability| availability.soon > 0)
@@ -316,8 +335,7 @@ impl QuotaState {
     /// Withdraws up to `max` from the bucket, to be reported as returned. At least `keep` stays in the region, counting
     /// both the group's own amount and its nodes' leases.
     fn return_to_global(&mut self, bucket: BucketIndex, max: Amount, keep: Amount) {
-        let in_region = self.unlent(bucket) + self.accounts[bucket].outstanding();
-        let amount = max.min(in_region.saturating_sub(keep));
+        let amount = max.min(self.in_region(bucket).saturating_sub(keep));
         if amount == 0 {
             return;
         }
@@ -332,6 +350,11 @@ impl QuotaState {
     /// The part of a bucket that the group holds and has not leased to a node.
     fn unlent(&self, bucket: BucketIndex) -> Amount {
         Amount::try_from(self.accounts.free(bucket)).unwrap_or(0)
+    }
+
+    /// The part of a bucket that the group and its nodes hold.
+    fn in_region(&self, bucket: BucketIndex) -> Amount {
+        self.unlent(bucket) + self.accounts[bucket].outstanding()
     }
 
     fn borrowed_mut(&mut self, bucket: BucketIndex) -> &mut Borrowed {

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Recalled;
 use super::report::TOP_UP_MS;
+use super::{BorrowerExtension, Recalled};
 use crate::budget::{Budget, BudgetId};
 use crate::overrides::Overrides;
 use crate::quota_state::QuotaState;
@@ -117,7 +117,21 @@ impl QuotaState {
                     self.apply_recall(bucket_index, *urgency, *keep, notifications);
                 }
             }
-            NoticeKind::Close => self.borrower_mut().is_closing = true,
+            NoticeKind::KeepStock => {
+                let borrower = self.borrower_mut();
+                let extension = borrower.extension.insert(BorrowerExtension::default());
+                extension.stocks.contact_at = borrower.drafted_at;
+            }
+            NoticeKind::OverrideAdvances { id, amounts } => {
+                if let Some(extension) = &mut self.borrower_mut().extension {
+                    extension.override_advances.insert(*id, amounts.clone());
+                    extension.override_advances.retain(|_, amounts| !amounts.is_empty());
+                }
+            }
+            NoticeKind::Close => {
+                self.borrower_mut().is_closing = true;
+                self.end_stocks();
+            }
             NoticeKind::Rules(rules) => self.rules = Some(*rules),
             NoticeKind::Share { bucket, window, share } => {
                 if let Some(bucket_index) = self.accounts.find(bucket, window.start)
@@ -136,9 +150,16 @@ impl QuotaState {
         self.now = self.now.max(applied_at);
         let now = self.now;
         let borrower = self.borrower_mut();
-        borrower.report = None;
-        borrower.confirmed_reports += 1;
+        borrower.remove_confirmed();
         borrower.confirmed_at = now;
+    }
+
+    /// Drafts a report at once if a request waits for it, which saves the commit of empty notices.
+    pub(in crate::quota_state) fn draft_urgent_report(&mut self) {
+        if self.borrower().is_some_and(|borrower| borrower.extension.is_some() && !borrower.urgent.is_empty())
+        {
+            self.draft_report_if_due();
+        }
     }
 
     fn draft_report_if_due(&mut self) {
@@ -172,7 +193,8 @@ impl QuotaState {
                 && self.accounts[bucket_index].denied == 0
                 && !self.has_shares(bucket_index)
             {
-                let surplus = self.unlent(bucket_index).saturating_sub(self.stock_level(bucket_index));
+                let level = self.restock_level(bucket_index).max(self.stock_size(bucket_index));
+                let surplus = self.unlent(bucket_index).saturating_sub(level);
                 self.return_to_global(bucket_index, surplus, 0);
             }
             // The new definition may extend the calendar, end the budget, or allow a request that was denied.
@@ -283,6 +305,7 @@ impl QuotaState {
         };
         self.return_to_global(bucket, amount, keep);
         if urgency != Urgency::None {
+            self.pause_stock(bucket, urgency == Urgency::Owed || (urgency == Urgency::Needed && !is_in_use));
             self.recall(bucket, None, notifications);
         }
     }

@@ -6,17 +6,34 @@
 //! on request or through a recall, and `at_best` if all other holders returned everything. `silent` is the amount that
 //! unresponsive holders have.
 
+use serde::{Deserialize, Serialize};
+
 use crate::quota_state::QuotaState;
-use crate::quota_state::accounts::BucketIndex;
+use crate::quota_state::accounts::{BucketIndex, Lease, Recall, base_capacity};
 use crate::quota_state::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};
-use crate::quota_state::outcome::Verdict;
+use crate::quota_state::outcome::{LeaseNotification, Verdict};
 use crate::quota_state::regions::messages::{Availability, Urgency};
-use crate::unit::Amount;
+use crate::time::Timestamp;
+use crate::unit::{Amount, Unit};
 use crate::window::{RefillProgress, Window};
 
 /// How long an availability stays valid. Larger: the group refuses on outdated figures. Smaller: it expires before a
 /// node's denial, and hopeless requests wait for another region.
 const AVAILABILITY_TTL_MS: u64 = 15_000;
+
+/// If the region's own requests keep holding what another waits for, the group asks other regions after this long.
+/// Larger: that request waits although others have room. Smaller: parallel requests take the other regions' advances.
+const ASK_AFTER_CROWDED_MS: u64 = 200;
+/// Denials that are further apart than this are for different requests.
+/// Larger: parallel requests take the other regions' advances. Smaller: a request that keeps asking is never served.
+const CROWDING_GAP_MS: u64 = 1_000;
+
+/// A series of denials because the region's own requests hold a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Crowding {
+    since: Timestamp,
+    last_at: Timestamp,
+}
 
 impl QuotaState {
     /// Records that a node requested a grant from the bucket. This also resets the backoff (`pause_ms`) between the
@@ -42,9 +59,15 @@ impl QuotaState {
         local: Shortfall,
     ) -> Decision {
         let now = self.now;
-        let own = self.borrowed_mut(bucket);
-        own.smallest_new_denial =
-            Some(own.smallest_new_denial.map_or(request.need, |smallest| smallest.min(request.need)));
+        let crowded_ms = self.crowded_ms(bucket, request, local);
+        if crowded_ms.is_none_or(|ms| ms >= ASK_AFTER_CROWDED_MS) {
+            let own = self.borrowed_mut(bucket);
+            own.smallest_new_denial =
+                Some(own.smallest_new_denial.map_or(request.need, |smallest| smallest.min(request.need)));
+        }
+        if crowded_ms.is_some() && !self.borrower_mut().is_partitioned(now) {
+            return if local.may_recall { Decision::Recall } else { Decision::Deny(Verdict::Held) };
+        }
 
         if let Some(verdict) = self.final_denial(bucket, request, local) {
             return Decision::Deny(verdict);
@@ -71,6 +94,42 @@ impl QuotaState {
         if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
     }
 
+    /// How long requests have been denied because the region's own leases hold most of the bucket. `None` if that is
+    /// not the reason. Other regions are not asked at first, because the node may settle for a shorter response.
+    fn crowded_ms(&mut self, bucket: BucketIndex, request: GrantRequest, local: Shortfall) -> Option<u64> {
+        let now = self.now;
+        let reserved = self.accounts[bucket].outstanding().saturating_add(request.need);
+        let is_most = reserved > base_capacity(self.accounts.rule_of(bucket)) / 2;
+        // A request gives nothing of a limit on requests back, so there is no reason to wait for it.
+        let is_crowded =
+            local.missing == 0 && is_most && self.accounts.rule_of(bucket).unit != Unit::Requests;
+        let stock = self.stock_mut(bucket).filter(|_| is_crowded)?;
+        let ongoing = stock.crowding.filter(|crowding| now.since(crowding.last_at) < CROWDING_GAP_MS);
+        let since = ongoing.map_or(now, |crowding| crowding.since);
+        stock.crowding = Some(Crowding { since, last_at: now });
+        Some(now.since(since))
+    }
+
+    /// Records that a waiting request was served.
+    pub(in crate::quota_state) fn end_crowding(&mut self, bucket: BucketIndex) {
+        if let Some(stock) = self.stock_mut(bucket) {
+            stock.crowding = None;
+        }
+    }
+
+    /// In a group that keeps a stock, tells the waiting nodes to ask again once the last holder has answered a recall.
+    pub(in crate::quota_state) fn end_local_recall(
+        &mut self,
+        bucket: BucketIndex,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
+        let is_crowded = self.stock_mut(bucket).is_some_and(|stock| stock.crowding.is_some());
+        let is_unanswered = |lease: &Lease| matches!(lease.recall, Recall::Requested(_));
+        if is_crowded && !self.accounts.bucket_leases(bucket).any(|(_, lease)| is_unanswered(lease)) {
+            self.notify_all_denied(bucket, notifications);
+        }
+    }
+
     /// The denial of a request that the global quota state is known to be unable to help with.
     fn final_denial(&self, bucket: BucketIndex, request: GrantRequest, local: Shortfall) -> Option<Verdict> {
         let global = self.current_availability(bucket)?;
@@ -94,6 +153,7 @@ impl QuotaState {
         let now = self.now;
         let rule = self.accounts.rule_of(bucket_index);
         let until = match &rule.window {
+            Window::Rolling(_) if self.refills_stock(bucket_index) => bucket.available_at(rule, now, missing),
             Window::Rolling(rolling) => {
                 // When `missing` will have been refilled, counting from now. `RefillProgress` is the refill's starting
                 // point.
@@ -140,8 +200,12 @@ impl QuotaState {
             ),
             Window::Fixed(_) | Window::Lifetime => 0,
         };
-        let soon = global.soon.saturating_add(more);
-        let at_best = global.at_best.saturating_add(more).saturating_add(returned);
+        // The global quota state does not refill the part of a fast bucket that the group keeps.
+        let kept =
+            if self.refills_stock(bucket) { self.in_region(bucket) + self.unrefilled(bucket) } else { 0 };
+        let elsewhere = if kept > 0 { global.capacity.saturating_sub(kept) } else { Amount::MAX };
+        let soon = global.soon.saturating_add(more).min(elsewhere);
+        let at_best = global.at_best.saturating_add(more).saturating_add(returned).min(elsewhere);
         Some(Availability { soon, at_best, ..global })
     }
 }

@@ -7,6 +7,7 @@
 //! A group asks for more in three cases: its nodes' requests are waiting (a *need*), a bucket in use runs low (a
 //! *restock*), or an unused bucket lacks part of its advance (a *top-up*).
 
+use std::collections::BTreeSet;
 use std::mem::take;
 
 use super::notices::IN_USE_MS;
@@ -29,29 +30,52 @@ pub(super) const TOP_UP_MS: u64 = 10_000;
 impl QuotaState {
     /// Drafts the next report. Urgent buckets come first, and what does not fit is left for a later report.
     pub(super) fn draft_report(&mut self) {
-        let mut deltas = Vec::new();
-        while deltas.len() < MAX_ITEMS {
-            let borrower = self.borrower_mut();
-            let Some(bucket) = borrower.urgent.pop_first().or_else(|| borrower.changed.pop_first()) else {
-                break;
-            };
-            borrower.changed.remove(&bucket);
-            deltas.push(self.bucket_delta(bucket));
-        }
+        let sequence = self.borrower_mut().drafted_reports() + 1;
+        let (deltas, is_complete) = self.draft_deltas(sequence);
         let rows = self.take_unreported_rows();
         let now = self.now;
         // A closing group's report is its last once no bucket, session or row is left.
         let is_empty = self.accounts.buckets.len() == 0 && self.sessions().next().is_none();
         let borrower = self.borrower_mut();
-        borrower.drafted_at = now;
-        borrower.report = Some(Report {
-            sequence: borrower.confirmed_reports + 1,
+        let report = Report {
+            sequence,
             notices_applied: borrower.notices_applied,
             deltas,
             rows,
-            is_complete: borrower.urgent.is_empty() && borrower.changed.is_empty(),
+            is_complete,
             is_last: borrower.is_closing && is_empty && borrower.rows.is_empty(),
-        });
+        };
+        borrower.add_pending(report, now);
+    }
+
+    /// The deltas of the changed buckets, except for those in a pending report. Also returns whether all of them fit.
+    fn draft_deltas(&mut self, sequence: u64) -> (Vec<BucketDelta>, bool) {
+        let mut deltas = Vec::new();
+        let mut still_urgent = BTreeSet::new();
+        let mut still_changed = BTreeSet::new();
+        while deltas.len() < MAX_ITEMS {
+            let borrower = self.borrower_mut();
+            let urgent = borrower.urgent.pop_first();
+            let Some(bucket) = urgent.or_else(|| borrower.changed.pop_first()) else { break };
+            borrower.changed.remove(&bucket);
+            if borrower.is_pending(bucket) {
+                still_urgent.extend(urgent);
+                still_changed.insert(bucket);
+                continue;
+            }
+            let delta = self.bucket_delta(bucket);
+            // The index of a closed bucket may be reused.
+            if delta.request != BucketRequest::Close {
+                self.borrower_mut().mark_pending(bucket, sequence);
+            }
+            deltas.push(delta);
+        }
+
+        let borrower = self.borrower_mut();
+        let is_complete = borrower.urgent.is_empty() && borrower.changed.is_empty();
+        borrower.urgent.append(&mut still_urgent);
+        borrower.changed.append(&mut still_changed);
+        (deltas, is_complete)
     }
 
     /// Removes as many rows from the queue as fit into one report.
@@ -73,14 +97,16 @@ impl QuotaState {
     fn bucket_delta(&mut self, bucket_index: BucketIndex) -> BucketDelta {
         let request = self.take_bucket_request(bucket_index);
         let unlent = self.unlent(bucket_index);
-        let sequence = self.borrower_mut().confirmed_reports + 1;
+        let sequence = self.borrower_mut().drafted_reports() + 1;
         // The amount by which the bucket is overdrawn, or 0.
         let deficit = Amount::try_from(-self.accounts.free(bucket_index)).unwrap_or(0);
         // The part of the spend that is the balance of lost nodes' leases.
         let forfeited = self.accounts.forfeited_in(bucket_index);
+        let is_refilling = matches!(request, BucketRequest::Stock { .. }) && self.refills_stock(bucket_index);
+        let unreported = if is_refilling { self.unrefilled(bucket_index) } else { 0 };
         let bucket = &self.accounts[bucket_index];
         let window = bucket.window;
-        let total_spent = bucket.spent();
+        let total_spent = bucket.spent() - unreported;
         let bucket = bucket.name();
         let now = self.now;
 
@@ -107,7 +133,9 @@ impl QuotaState {
             request,
         };
         borrowed.claimed_in.get_or_insert(sequence);
+        self.record_ceiling(bucket_index, request.expiring());
         if request == BucketRequest::Close {
+            self.forget_stock(bucket_index);
             self.borrower_mut().buckets.remove(&bucket_index);
             self.close(bucket_index);
         }
@@ -135,23 +163,25 @@ impl QuotaState {
         if is_over {
             return if is_leased { BucketRequest::Nothing } else { BucketRequest::Close };
         }
-        if !is_leased {
-            return self.idle_request(bucket_index);
-        }
         if let Some(demand) = share_demand {
             return BucketRequest::Share { demand, need: self.total_need(bucket_index) };
         }
 
-        self.request_for_more(bucket_index, smallest_new_denial)
+        let stock = self.stock_request(bucket_index);
+        if !is_leased && stock.is_none() {
+            return self.idle_request(bucket_index);
+        }
+        let (need, min_need) = self.lacking(bucket_index, smallest_new_denial);
+        let want = self.restock_amount(bucket_index);
+        match stock {
+            Some(stock) => BucketRequest::Stock { want, need, min_need, stock },
+            None if want == 0 && need == 0 => BucketRequest::Nothing,
+            None => BucketRequest::More { want, need, min_need },
+        }
     }
 
-    /// Asks for a restock, and for what the denied requests lack: `need` serves all of them, and `min_need` the
-    /// smallest.
-    fn request_for_more(
-        &mut self,
-        bucket_index: BucketIndex,
-        smallest_new_denial: Option<Amount>,
-    ) -> BucketRequest {
+    /// What the denied requests lack: the amount that serves all of them, and the amount that serves the smallest.
+    fn lacking(&self, bucket_index: BucketIndex, smallest_new_denial: Option<Amount>) -> (Amount, Amount) {
         let free = self.accounts.free(bucket_index); // Negative if the bucket is overdrawn.
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let total_denied = self
@@ -159,17 +189,12 @@ impl QuotaState {
             .bucket_leases(bucket_index)
             .map(|(_, lease)| lease.denied_need)
             .fold(0, Amount::saturating_add);
-        let (need, min_need) = match smallest_new_denial {
+        match smallest_new_denial {
             // The total is the smaller one if that denial has been served or withdrawn since.
             Some(smallest) => (lacking(total_denied), lacking(smallest.min(total_denied))),
             // There was no new denial, and earlier ones have been reported.
             None => (0, 0),
-        };
-        let want = self.restock_amount(bucket_index);
-        if want == 0 && need == 0 {
-            return BucketRequest::Nothing;
         }
-        BucketRequest::More { want, need, min_need }
     }
 
     /// The request for a bucket that no node has a lease on.
@@ -202,8 +227,11 @@ impl QuotaState {
     /// less than three quarters of that level are left, and for a bucket with shares, whose demand sets its size.
     pub(super) fn restock_amount(&mut self, bucket: BucketIndex) -> Amount {
         let now = self.now;
-        let unlent = self.unlent(bucket);
-        let level = self.stock_level(bucket);
+        // One reservation comes back when its request ends, and a stock refills what it has spent of a fast bucket.
+        let lent = self.accounts[bucket].outstanding().min(self.stocked_reservation(bucket));
+        let refilling = if self.refills_stock(bucket) { self.unrefilled(bucket) } else { 0 };
+        let unlent = self.unlent(bucket) + lent + refilling;
+        let level = self.restock_level(bucket);
         let is_wanted = now.since(self.borrowed_mut(bucket).used_at) < WANTED_MS;
         let is_low = unlent < level - level / 4;
         if is_wanted && is_low && !self.has_shares(bucket) { level - unlent } else { 0 }

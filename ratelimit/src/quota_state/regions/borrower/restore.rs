@@ -55,8 +55,7 @@ impl QuotaState {
         lease.forfeited -= reported;
 
         // A report that is already drafted may have been applied, so this waits for the one after it.
-        let borrower = self.borrower_mut();
-        let drafted_reports = borrower.confirmed_reports + u64::from(borrower.report.is_some());
+        let drafted_reports = self.borrower_mut().drafted_reports();
         let bucket = &self.accounts[bucket_index];
         // The global quota state compares the time with its own, and the group's clock may be ahead of that.
         let at = forfeit.at.minus(SKEW_MS);

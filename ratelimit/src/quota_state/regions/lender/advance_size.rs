@@ -83,6 +83,13 @@ fn allows_advance(budget: &Budget) -> bool {
     budget.idle_ms().is_none()
 }
 
+/// One region's advance on a bucket with this capacity and no reserves.
+pub(super) fn equal_part(capacity: Amount, regions: usize) -> Amount {
+    let division =
+        Division { own_reserve: 0, all_reserves: 0, regions: regions as u64, rounds_up_to_one: true };
+    division.part_of(capacity, Amount::MAX)
+}
+
 /// How a budget is divided among the regions, as seen from one of them.
 struct Division {
     own_reserve: Amount,

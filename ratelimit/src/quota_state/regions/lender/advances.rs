@@ -61,17 +61,26 @@ impl QuotaState {
         &self,
         bucket_index: BucketIndex,
     ) -> impl Iterator<Item = (SessionId, Amount)> {
-        let bucket = &self.accounts[bucket_index];
-        self.groups().iter().filter_map(move |(id, group)| {
-            let amount = group.advances.get(&bucket.budget)?.withheld.amount;
-            // A group cannot take an advance if its grant permit ends before the window begins, or if an override has
-            // lowered the bucket's limit (see `exemptions`). A group with a lease on the bucket has already claimed it.
-            let is_unclaimed = amount > 0
-                && bucket.window.start < group.until
-                && self.accounts.lease_of(*id, bucket_index).is_none()
-                && !self.is_exempt(*id, bucket_index);
+        self.groups().keys().filter_map(move |id| {
+            let amount = self.advance_on(*id, bucket_index);
+            // A group with a lease on the bucket has already claimed its advance.
+            let is_unclaimed = amount > 0 && self.accounts.lease_of(*id, bucket_index).is_none();
             is_unclaimed.then_some((*id, amount))
         })
+    }
+
+    /// The most that a group may take when it opens a bucket.
+    pub(super) fn advance_on(&self, id: SessionId, bucket_index: BucketIndex) -> Amount {
+        let group = &self.groups()[&id];
+        let bucket = &self.accounts[bucket_index];
+        let Some(state) = group.advances.get(&bucket.budget) else { return 0 };
+        if group.until <= bucket.window.start {
+            0
+        } else if self.is_exempt(id, bucket_index) {
+            state.withheld.amount.min(group.override_advance(bucket.budget, &bucket.key))
+        } else {
+            state.withheld.amount
+        }
     }
 
     /// Sends a changed budget to all groups. A group that is unresponsive, or has not reported yet, receives it after
@@ -95,6 +104,7 @@ impl QuotaState {
     /// Renews the grant permit and updates the advances of a group that has reported. `outgrown` are the budgets for
     /// which its recent spend now calls for a different advance.
     pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
+        self.announce_stock(id);
         self.announce_rules(id);
         self.renew_grant_permit(id);
         self.age_demand(id);
@@ -117,7 +127,7 @@ impl QuotaState {
     /// Sends a group the cluster's regional settings (`rules`), unless it already has the current ones. A cluster has
     /// no such settings before data format 4.
     fn announce_rules(&mut self, id: SessionId) {
-        let Some(rules) = self.rules else { return };
+        let Some(rules) = self.rules_of(id) else { return };
         let demand = self.lender_mut().demand.entry(id).or_default();
         if demand.announced_rules != Some(rules) {
             demand.announced_rules = Some(rules);
@@ -128,7 +138,7 @@ impl QuotaState {
     /// Announces a new end of the grant permit: a later one if a renewal is due, or an earlier one if the cluster's
     /// settings now call for shorter permits.
     fn renew_grant_permit(&mut self, id: SessionId) {
-        let rules = self.rules.unwrap_or_default();
+        let rules = self.rules_of(id).unwrap_or_default();
         let announced = self.lender().demand.get(&id).and_then(|demand| demand.announced_grant_permit);
         let old_until = match announced {
             Some((announced_until, _notice)) => announced_until,
@@ -181,6 +191,7 @@ impl QuotaState {
     /// The group has by then claimed all that it took under the earlier terms, so the difference is safe to release.
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
         self.confirm_exemptions(id);
+        self.confirm_override_advances(id);
         self.apply_confirmed_grant_permit(id);
 
         let confirmed_notices = self.groups()[&id].confirmed;
@@ -245,8 +256,11 @@ impl QuotaState {
             }
 
             let has_definition_changed = self.group_mut(id).changed.remove(&budget);
-            if has_definition_changed || new_advance != old_advance {
-                let is_raised = self.record_advance(id, budget, new_advance);
+            let for_overrides = self.override_advances(id, budget, region_count);
+            let have_overrides_changed = self.groups()[&id].are_override_advances_new(budget, &for_overrides);
+            if has_definition_changed || have_overrides_changed || new_advance != old_advance {
+                let mut is_raised = self.announce_override_advances(id, budget, for_overrides);
+                is_raised |= self.record_advance(id, budget, new_advance);
                 changed_terms.push((budget, new_advance));
                 if is_raised && has_open_buckets {
                     raised_budgets.insert(budget);
@@ -290,6 +304,10 @@ impl QuotaState {
         let overrides = self.overrides(budget_id);
         let advance = advance.unwrap_or_default();
         let group = self.group_mut(id);
+        if let Some(advances) = group.extension.override_advances.get(&budget_id) {
+            let amounts = advances.announced.clone();
+            group.push_notice(NoticeKind::OverrideAdvances { id: budget_id, amounts });
+        }
         // Only a `Defined` notice can carry the budget's overrides.
         group.push_notice(match budget {
             Some(budget) if !overrides.is_empty() => NoticeKind::Defined {

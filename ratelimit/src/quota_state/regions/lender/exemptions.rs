@@ -1,9 +1,10 @@
 //! Tracks the buckets that are exempt from advances. Since data format 7.
 //!
 //! An *override* gives one bucket another limit than its budget has. Advances are sized for the budget's limit, so
-//! together they could exceed a lower override. A regional group therefore takes no advance of such a bucket. A new
-//! exemption works like a smaller advance (see `regions`): the advance stays withheld from other holders until the
-//! group has confirmed it. When an exemption ends, the advance is withheld again before the group is told.
+//! together they could exceed a lower override. Such a bucket is therefore exempt from the budget's advance, and has one
+//! from `override_advances` instead. A new exemption works like a smaller advance (see `regions`): the advance stays
+//! withheld from other holders until the group has confirmed it. When an exemption ends, the advance is withheld again
+//! before the group is told.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +30,7 @@ pub(in crate::quota_state) struct Exemption {
 }
 
 impl QuotaState {
-    /// Whether the group is known to take no advance of a bucket.
+    /// Whether the group is known not to take the budget's advance of a bucket.
     pub(super) fn is_exempt(&self, group: SessionId, bucket_index: BucketIndex) -> bool {
         let bucket = &self.accounts[bucket_index];
         self.lender()
@@ -38,7 +39,7 @@ impl QuotaState {
             .is_some_and(|one| one.confirmed.contains(&bucket.key))
     }
 
-    /// Whether no group takes an advance of a bucket, or refills it at a share of the budget's rate.
+    /// Whether no group takes the budget's advance of a bucket, or refills it at a share of the budget's rate.
     pub(in crate::quota_state) fn is_exempt_everywhere(&self, bucket: BucketIndex) -> bool {
         let budget = self.accounts[bucket].budget;
         self.groups().iter().all(|(id, group)| {
@@ -106,7 +107,7 @@ impl QuotaState {
 
     /// Refills a budget's rolling buckets up to now. The rates depend on the exemptions, so call this before
     /// they change.
-    fn refill_buckets_of(&mut self, budget: BudgetId) {
+    pub(super) fn refill_buckets_of(&mut self, budget: BudgetId) {
         self.accounts.buckets_of(budget).into_iter().for_each(|bucket| self.refill(bucket));
     }
 }

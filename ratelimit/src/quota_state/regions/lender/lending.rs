@@ -9,6 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Phase;
+use super::stock::after_cut;
 use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{BucketIndex, LeaseIndex};
 use crate::quota_state::outcome::LeaseNotification;
@@ -53,17 +54,65 @@ impl QuotaState {
             }
             BucketRequest::Close => self.end_lease(lease),
             BucketRequest::TopUp(amount) if amount <= self.restockable(lease) => self.lend(lease, amount),
+            BucketRequest::TopUp(amount) if self.can_restore_cut_advance(lease, amount) => {
+                self.lend(lease, self.restockable(lease));
+            }
             BucketRequest::More { want, need, min_need } => {
                 self.lend_more(lease, want, WaitingNeed { smallest: min_need, total: need }, notifications);
             }
-            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
-                // Nothing is lent, but the group must learn if more of its overrun is covered.
-                let id = self.accounts[lease].session;
-                if self.groups()[&id].leases[&lease].covered < self.accounts[lease].covered() {
-                    self.lend(lease, 0);
+            BucketRequest::Stock { want, need, min_need, mut stock } => {
+                let before = self.accounts[lease].granted();
+                if want > 0 || need > 0 {
+                    self.lend_more(
+                        lease,
+                        want,
+                        WaitingNeed { smallest: min_need, total: need },
+                        notifications,
+                    );
                 }
+                let granted = self.accounts[lease].granted() - before;
+                stock.missing = stock.missing.saturating_sub(granted);
+                // A partial loan would leave the waiting requests waiting for more than they lack.
+                if granted >= min_need {
+                    self.serve_stock(lease, stock);
+                }
+                self.announce_covered(lease);
+            }
+            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
+                self.announce_covered(lease);
             }
         }
+    }
+
+    /// Tells a group if more of its overrun is covered.
+    fn announce_covered(&mut self, lease: LeaseIndex) {
+        if self.group_lease(lease).is_some_and(|lent| lent.covered < self.accounts[lease].covered()) {
+            self.lend(lease, 0);
+        }
+    }
+
+    /// Whether a group that lacks `missing` of its advance can get back all that another region's stock may not keep.
+    fn can_restore_cut_advance(&self, lease: LeaseIndex, missing: Amount) -> bool {
+        let advance = self.advance_on(self.accounts[lease].session, self.accounts[lease].bucket);
+        let cut = advance - after_cut(advance);
+        self.lends_stock() && missing > cut && self.restockable(lease) >= missing - cut
+    }
+
+    /// Lends a group up to `amount` as soon as any of it is free, unless its requests wait for something else.
+    pub(super) fn lend_when_free(&mut self, lease: LeaseIndex, amount: Amount) {
+        let id = self.accounts[lease].session;
+        let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
+        waits.get_or_insert(WaitingNeed { smallest: 1, total: amount });
+    }
+
+    /// Whether a group's nodes have asked for the bucket recently. A node's own lease always counts as in use.
+    pub(in crate::quota_state::regions) fn is_lease_in_use(&self, lease: LeaseIndex) -> bool {
+        self.group_lease(lease).is_none_or(|lent| lent.is_in_use)
+    }
+
+    /// What a group has leased to its nodes, or has yet to refill. 0 for a node's lease.
+    pub(in crate::quota_state::regions) fn busy_part(&self, lease: LeaseIndex) -> Amount {
+        self.group_lease(lease).map_or(0, |lent| self.accounts[lease].outstanding().saturating_sub(lent.idle))
     }
 
     /// Serves a group that wants `want` to restock, and whose waiting requests lack `need`.
@@ -105,7 +154,7 @@ impl QuotaState {
     }
 
     /// The most that a group may take only to restock. This leaves out what other holders' requests are waiting for.
-    fn restockable(&self, lease: LeaseIndex) -> Amount {
+    pub(super) fn restockable(&self, lease: LeaseIndex) -> Amount {
         let bucket = self.accounts[lease].bucket;
         let needed_by_others = self.total_need(bucket).saturating_sub(self.need_of(lease));
         self.lendable(lease).saturating_sub(needed_by_others)
@@ -113,7 +162,7 @@ impl QuotaState {
 
     /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes
     /// groups that are not using the bucket, and empty leases that nodes still have from before their group opened.
-    fn competitors(&self, requester: LeaseIndex) -> u64 {
+    pub(super) fn competitors(&self, requester: LeaseIndex) -> u64 {
         let leases = self.accounts.bucket_leases(self.accounts[requester].bucket);
         let competing = leases.filter(|(lease_index, lease)| {
             let is_in_use = match self.group_lease(*lease_index) {
@@ -148,9 +197,7 @@ impl QuotaState {
             self.lend(lease, granted);
         }
         if granted < missing {
-            let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
-            // Any amount helps to fill the reserve, so `serve_groups` may lend as soon as one unit is free.
-            waits.get_or_insert(WaitingNeed { smallest: 1, total: missing - granted });
+            self.lend_when_free(lease, missing - granted);
             self.recall(bucket, Some(id), notifications);
         }
     }
@@ -200,7 +247,7 @@ impl QuotaState {
     }
 
     /// Adds `granted` to a group's lease, and tells the group. A grant of 0 only updates the group's availability.
-    fn lend(&mut self, lease: LeaseIndex, granted: Amount) {
+    pub(super) fn lend(&mut self, lease: LeaseIndex, granted: Amount) {
         self.accounts.add_grant(lease, granted);
         let availability = self.availability_for(lease);
         let record = &self.accounts[lease];

@@ -16,8 +16,11 @@ mod demand;
 mod ended;
 mod exemptions;
 mod lending;
+mod override_advances;
+mod pairs;
 mod recalls;
 mod reports;
+mod stock;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -28,6 +31,8 @@ use self::demand::GroupDemand;
 pub use self::ended::EndedGroup;
 use self::exemptions::Exemptions;
 use self::lending::GroupLease;
+use self::override_advances::OverrideAdvances;
+use self::stock::LentStock;
 use super::messages::RestoredForfeit;
 use super::messages::{Notice, NoticeKind, Notices};
 use super::{MAX_REGIONS, SKEW_MS};
@@ -81,8 +86,8 @@ pub struct Group {
     notices: VecDeque<Notice>,
     /// The number of notices that the group has confirmed.
     confirmed: u64,
-    /// The last contact that both sides know of. This is when the report before the latest one was applied, because the
-    /// group sends a report only after it has learned that the previous one arrived.
+    /// The last contact that both sides know of. This is when the last report was applied whose confirmation the group
+    /// has confirmed in turn.
     confirmed_at: Timestamp,
     /// Whether the group counts as disconnected, and so may be refilling rolling buckets on its own.
     is_alone: bool,
@@ -90,6 +95,18 @@ pub struct Group {
     recalled: BTreeSet<BucketIndex>,
     /// The state of each of the group's leases, by lease index.
     leases: BTreeMap<LeaseIndex, GroupLease>,
+    #[serde(skip)]
+    pub(in crate::quota_state) extension: GroupExtension,
+}
+
+/// The fields of a [`Group`] that exist since data format 10. They have a snapshot section of their own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::quota_state) struct GroupExtension {
+    /// `None` until the group was told to keep a stock.
+    stock: Option<LentStock>,
+    override_advances: BTreeMap<BudgetId, OverrideAdvances>,
+    /// The member of a pair that finishes the group alone.
+    sealed_by: Option<NodeId>,
 }
 
 /// The lifecycle phase of a group.
@@ -127,6 +144,7 @@ impl Lender {
     pub(in crate::quota_state) fn forget_lease(&mut self, session: SessionId, lease: LeaseIndex) {
         if let Some(group) = self.groups.get_mut(&session) {
             group.leases.remove(&lease);
+            group.forget_stock(lease);
         }
         if let Some(demand) = self.demand.get_mut(&session) {
             demand.spent.remove(&lease);
@@ -145,7 +163,10 @@ impl Group {
         let mut notices = Vec::new();
         let mut weight = 0;
         for notice in self.notices.range(skipped..) {
-            let has_definition = matches!(notice.0, NoticeKind::Terms { .. } | NoticeKind::Defined { .. });
+            let has_definition = matches!(
+                notice.0,
+                NoticeKind::Terms { .. } | NoticeKind::Defined { .. } | NoticeKind::OverrideAdvances { .. }
+            );
             weight += if has_definition { TERMS_WEIGHT } else { 1 };
             if weight > MAX_NOTICES {
                 break;
@@ -222,7 +243,9 @@ impl QuotaState {
         if self.live_group(id)?.phase == Phase::Forming {
             return self.close_group(id);
         }
+        self.undo_stock_expiry(id);
         let group = self.group_mut(id);
+        group.extension.stock = None;
         group.phase = Phase::Lost;
         group.notices = VecDeque::new();
         group.leases = BTreeMap::new();

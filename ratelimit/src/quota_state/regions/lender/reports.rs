@@ -13,7 +13,7 @@ use crate::quota_state::QuotaState;
 use crate::quota_state::accounts::{LeaseIndex, Recall};
 use crate::quota_state::command::{NodeId, SessionId};
 use crate::quota_state::outcome::{LeaseNotification, Rejected};
-use crate::quota_state::regions::messages::{BucketDelta, BucketRequest, NoticeKind, Report};
+use crate::quota_state::regions::messages::{BucketDelta, BucketRequest, Notice, NoticeKind, Report};
 use crate::quota_state::session::SessionStatus;
 use crate::quota_state::shares::ShareDemand;
 use crate::unit::MAX_AMOUNT;
@@ -39,6 +39,7 @@ impl QuotaState {
             return self.abandon_group(id); // The global log lost entries that the group relied on.
         }
 
+        self.undo_stock_expiry(id);
         self.acknowledge_report(id, voters, report)?;
         for (key, row) in &report.rows {
             self.record_row(key, row);
@@ -69,6 +70,20 @@ impl QuotaState {
         Ok(())
     }
 
+    /// Applies a report that was sent before the previous one was confirmed, unless it has overtaken that one.
+    pub(in crate::quota_state::regions) fn apply_follow_up(
+        &mut self,
+        id: SessionId,
+        voters: &[NodeId],
+        report: &Report,
+        notifications: &mut Vec<LeaseNotification>,
+    ) -> Result<(), Rejected> {
+        if report.sequence > self.live_group(id)?.reports + 1 {
+            return Err(Rejected::invalid("report", "the next one"));
+        }
+        self.apply_report(id, voters, report, notifications)
+    }
+
     /// Records the contact with a group, drops the notices that it has confirmed, and tells it that its report arrived.
     fn acknowledge_report(
         &mut self,
@@ -79,16 +94,20 @@ impl QuotaState {
         let now = self.now;
         let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
         session.status = SessionStatus::Active;
-        // A group drafts a report only after it has learned that the previous one was applied. The time of that
-        // previous report is therefore the last contact that both sides know of.
-        let confirmed_at = std::mem::replace(&mut session.last_seen_at, now);
+        let previous_contact = std::mem::replace(&mut session.last_seen_at, now);
 
         let group = self.group_mut(id);
+        if group.reports == 0 {
+            group.confirmed_at = previous_contact;
+        }
         let newly_confirmed = usize::try_from(report.notices_applied - group.confirmed).unwrap_or(0);
-        group.notices.drain(..newly_confirmed);
+        for Notice(kind) in group.notices.drain(..newly_confirmed) {
+            if let NoticeKind::ReportApplied { at } = kind {
+                group.confirmed_at = at;
+            }
+        }
         group.reports = report.sequence;
         group.confirmed = report.notices_applied;
-        group.confirmed_at = confirmed_at;
         group.voters = voters.to_vec();
         if group.phase == Phase::Forming && report.notices_applied > 0 {
             group.phase = Phase::Open;
@@ -111,10 +130,13 @@ impl QuotaState {
         let lent = self.group_mut(id).leases.entry(lease).or_default();
         lent.idle = delta.idle;
         lent.is_in_use = delta.is_in_use;
+        self.group_mut(id).set_expiring(lease, delta.request.expiring());
 
         let (demand, need) = match delta.request {
             BucketRequest::Share { demand, need } => (demand, need),
-            BucketRequest::More { need, .. } => (ShareDemand::default(), need),
+            BucketRequest::More { need, .. } | BucketRequest::Stock { need, .. } => {
+                (ShareDemand::default(), need)
+            }
             BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Close => {
                 (ShareDemand::default(), 0)
             }

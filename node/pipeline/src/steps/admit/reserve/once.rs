@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{RefillWait, RefusalReason, Refused};
+use tollgate_ratelimit::wallet::{RefillBalance, RefillWait, RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
 use super::PendingReservation;
@@ -44,14 +44,17 @@ impl PendingReservation<'_> {
             let buckets = &self.estimate.account.buckets;
             let timeout = until.min(self.attempts.final_deadline()).saturating_duration_since(Instant::now());
             let requested = (buckets.local_buckets(), &amounts[..]);
-            let Refused { portion: index, reason } =
-                match buckets.wallet().reserve(requested, &intent, timeout).await {
-                    Ok(reservation) => {
-                        revocation::check(self.routed, buckets, buckets.wallet()).await?;
-                        return Ok(Reserved::Yes(Box::new(self.estimate.activate(reservation, size))));
-                    }
-                    Err(refused) => refused,
-                };
+            let reserved = match self.queue_ahead(&amounts) {
+                Some(refused) => Err(refused),
+                None => buckets.wallet().reserve(requested, &intent, timeout).await,
+            };
+            let Refused { portion: index, reason } = match reserved {
+                Ok(reservation) => {
+                    revocation::check(self.routed, buckets, buckets.wallet()).await?;
+                    return Ok(Reserved::Yes(Box::new(self.estimate.activate(reservation, size))));
+                }
+                Err(refused) => refused,
+            };
             if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {
                 // The budget was recreated with a new ID.
                 quota::invalidate(&buckets[index].budget);
@@ -66,38 +69,67 @@ impl PendingReservation<'_> {
                 // Try again without the budget that refused.
                 self.estimate.account = Arc::new(self.estimate.account.without(index));
             } else {
-                let reason = self.bound_wait(index, reason);
-                let refused = self.refusal_to_report(Refused { portion: index, reason }, &amounts);
-                let amount = amounts.get(refused.portion).copied().unwrap_or_default();
-                return Ok(self.denial(refused, amount));
+                return Ok(self.refuse(Refused { portion: index, reason }, size, &amounts));
             }
         }
     }
 
-    /// Makes a contended budget exhausted, if the request could not be served within its wait.
-    fn bound_wait(&mut self, portion: usize, reason: RefusalReason) -> RefusalReason {
-        let RefusalReason::Contended { budget } = reason else { return reason };
+    fn refuse(&mut self, refused: Refused, size: ReservationSize, amounts: &[Amount]) -> Reserved {
+        // A generous size does not wait, because the next one is long enough too.
+        let hopeless = if size.is_generous { None } else { self.join_queue(refused, amounts) };
+        let refused = self.refusal_to_report(hopeless.unwrap_or(refused), amounts);
+        match self.denial(refused, amounts.get(refused.portion).copied().unwrap_or_default()) {
+            // The queue is too long, which is no reason to cut the response short.
+            Reserved::TryAgain(denial) if hopeless.is_some() => Reserved::Stop(denial),
+            reserved @ (Reserved::Yes(_) | Reserved::TryAgain(_) | Reserved::Stop(_)) => reserved,
+        }
+    }
+
+    /// The refusal of a budget that has too little for both this request and those that have waited longer.
+    fn queue_ahead(&self, amounts: &[Amount]) -> Option<Refused> {
+        let member = &self.routed.gateway.member;
         let buckets = &self.estimate.account.buckets;
-        let Some(bucket) = buckets.get(portion).filter(|_| self.refill_waiter.is_none()) else {
-            return reason;
-        };
+        let portion = buckets.iter().zip(amounts).position(|(bucket, amount)| {
+            let ahead = bucket.local_bucket.queued_ahead(self.refill_waiter.as_ref());
+            ahead > 0 && quota::remaining_uncached(member, bucket).amount < ahead.saturating_add(*amount)
+        })?;
+        let budget = buckets[portion].local_bucket.name().budget;
+        Some(Refused { portion, reason: RefusalReason::Contended { budget } })
+    }
+
+    /// Queues the request at a contended budget. Returns a final refusal if it could not be served within its wait.
+    fn join_queue(&mut self, Refused { portion, reason }: Refused, amounts: &[Amount]) -> Option<Refused> {
+        let RefusalReason::Contended { budget } = reason else { return None };
+        let buckets = &self.estimate.account.buckets;
+        let bucket = buckets.get(portion).filter(|_| self.refill_waiter.is_none())?;
 
         let gateway = self.routed.gateway;
         // While most of a bucket is unspent, a regional group may be mistaken that the rest is in use.
         let status = buckets.budget_status(&gateway.member, bucket);
         if !gateway.member.wallet.is_global(buckets.wallet()) && status.spent <= status.left() {
-            return reason;
+            return None;
         }
+        let balance = RefillBalance {
+            available: quota::remaining_uncached(&gateway.member, bucket).amount,
+            unspent: quota::unspent(&gateway.member, bucket),
+        };
         let wait_ms = u64::try_from(gateway.limits.contention_wait.as_millis()).unwrap_or(u64::MAX);
         let now = gateway.member.wallet.now();
-        match bucket.local_bucket.wait_for_refill(&bucket.budget.budget, wait_ms, now) {
-            RefillWait::Unbounded => {}
-            RefillWait::Queued(waiter) => self.refill_waiter = Some(waiter),
+        match bucket.local_bucket.wait_for_refill(
+            (&bucket.budget.budget, balance),
+            amounts[portion],
+            wait_ms,
+            now,
+        ) {
+            RefillWait::Unbounded => None,
+            RefillWait::Queued(waiter) => {
+                self.refill_waiter = Some(waiter);
+                None
+            }
             RefillWait::Refused { retry_ms } => {
-                return RefusalReason::Exhausted { budget, until_ms: retry_ms };
+                Some(Refused { portion, reason: RefusalReason::Exhausted { budget, until_ms: retry_ms } })
             }
         }
-        reason
     }
 
     /// Chooses the refusal to report. The wallet names the first budget that cannot pay. If a budget that refuses with

@@ -1,0 +1,106 @@
+//! The stock that a group keeps for returning users, and the reports that it sends without waiting for earlier ones.
+
+use tollgate_ratelimit::Outcome;
+use tollgate_ratelimit::quota_state::Behavior;
+use tollgate_ratelimit::quota_state::command::{Item, Keep, Target};
+use tollgate_ratelimit::quota_state::outcome::Verdict::Granted;
+use tollgate_ratelimit::quota_state::regions::Rules;
+use tollgate_ratelimit::window::Window;
+
+use super::ADVANCE;
+use super::harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, item, minutes};
+use super::rules::{WITHOUT_STOCK, configure};
+
+/// More than the advance.
+const RESERVATION: u64 = 150;
+const COST: u64 = 5;
+
+fn cluster(window: Window, behavior: Behavior) -> (Harness, [Node; 3]) {
+    let mut sim = Harness::new(window);
+    sim.global_mut().set_behavior(behavior);
+    configure(sim, LIMIT, Rules::default())
+}
+
+/// Sends a request that costs little of its reservation. Returns whether it was served, with the help of `talking`.
+fn request(sim: &mut Harness, node: Node, talking: &[Node]) -> bool {
+    let mut lease = sim.ask(node, "alice", RESERVATION).unwrap();
+    if lease.granted == 0 && !talking.is_empty() {
+        sim.sync(talking, 1);
+        lease = sim.send(node, Item { need: RESERVATION, ..item(Target::Lease(lease.lease)) }).unwrap();
+    }
+    let settled = lease.granted.min(COST);
+    sim.send(node, Item { settled, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
+    lease.granted > 0
+}
+
+/// The most that a node can spend at once.
+fn take_all(sim: &mut Harness, node: Node, talking: &[Node]) -> u64 {
+    let mut spent = 0;
+    while sim.spend(node, "alice", COST, talking) == Granted {
+        spent += COST;
+    }
+    spent
+}
+
+#[test]
+fn a_returning_user_needs_no_other_region_for_fifteen_minutes() {
+    for window in [Window::Lifetime, minutes(), ROLLING] {
+        for (pause_s, is_local) in [(2, true), (61, true), (14 * 60, true), (17 * 60, false)] {
+            let (mut sim, all @ [ap, ..]) = cluster(window.clone(), Behavior::CURRENT);
+            assert!(request(&mut sim, ap, &all));
+            sim.sync(&all, pause_s);
+            assert_eq!(request(&mut sim, ap, &[]), is_local, "{window:?} after {pause_s} s");
+        }
+    }
+}
+
+#[test]
+fn a_stock_leaves_other_regions_their_advance_and_all_that_they_ask_for() {
+    let (mut sim, all @ [ap, eu, us]) = cluster(Window::Lifetime, Behavior::CURRENT);
+    assert!(request(&mut sim, ap, &all));
+    sim.sync(&all, 30);
+    assert_eq!(sim.spend(eu, "alice", ADVANCE, &[]), Granted);
+    assert_eq!(sim.spend(us, "alice", LIMIT - ADVANCE - COST, &all), Granted);
+}
+
+#[test]
+fn a_lost_region_strands_one_more_reservation_of_a_long_window_and_none_of_a_rate() {
+    for (window, max_loss) in [(Window::Lifetime, RESERVATION), (minutes(), 0), (ROLLING, 0)] {
+        let [before, now] = [WITHOUT_STOCK, Behavior::CURRENT].map(|behavior| {
+            let (mut sim, all @ [ap, eu, us]) = cluster(window.clone(), behavior);
+            assert!(request(&mut sim, ap, &all));
+            sim.sync(&all, 20);
+            sim.sync(&[eu, us], 60);
+            let direct = sim.direct[1];
+            take_all(&mut sim, direct, &[])
+        });
+        assert!(before > 0 && now + max_loss >= before, "{window:?}: {now} instead of {before}");
+    }
+}
+
+#[test]
+fn a_lower_override_has_an_advance_of_its_own_size() {
+    let (mut sim, all @ [ap, eu, _]) = cluster(Window::Lifetime, Behavior::CURRENT);
+    sim.set_overrides(&[("alice", LIMIT / 2)]);
+    sim.sync(&all, 3);
+    assert_eq!(take_all(&mut sim, ap, &[]), ADVANCE / 2);
+    assert_eq!(take_all(&mut sim, eu, &all), LIMIT / 2 - ADVANCE / 2);
+}
+
+#[test]
+fn a_request_does_not_wait_for_the_report_before_its_own() {
+    let (mut sim, [ap, ..]) = cluster(Window::Lifetime, Behavior::CURRENT);
+    sim.deliver_notices(ap.quota_state);
+    for user in ["alice", "bob"] {
+        sim.advance(50);
+        assert_eq!(sim.ask(ap, user, RESERVATION).unwrap().granted, 0);
+    }
+    let [.., first, second] = &sim.reports(ap.quota_state)[..] else { panic!("two reports are in flight") };
+
+    assert!(matches!(sim.apply(GLOBAL, second.clone()), Outcome::Rejected(_)), "it has overtaken {first:?}");
+    sim.deliver_report(ap.quota_state);
+    sim.deliver_notices(ap.quota_state);
+    for user in ["alice", "bob"] {
+        assert_eq!(sim.ask(ap, user, RESERVATION).unwrap().verdict, Granted);
+    }
+}
