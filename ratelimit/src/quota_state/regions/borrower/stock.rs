@@ -24,6 +24,9 @@ const AMPLE_RESERVATIONS: u64 = 4;
 /// If the advance on a rate has this many reservations, its stock begins only with the second request.
 /// Larger: users who come once cost more. Smaller: the burst of a user who returns for the first time waits.
 const AMPLE_BURST_RESERVATIONS: u64 = 32;
+/// A stock has at most this many further reservations for parallel requests.
+/// Larger: a lost region strands more of a busy bucket. Smaller: a peak waits for another region.
+const MAX_ARRIVALS: u64 = 6;
 /// A stock is topped up once it lacks its size divided by this.
 /// Larger: every request costs a loan. Smaller: the stock falls below one reservation.
 const MISSING_DIVISOR: u64 = 16;
@@ -174,14 +177,18 @@ impl QuotaState {
         self.kept_stock(bucket).is_some() && self.refills_itself(bucket) && self.accounts.free(bucket) >= 0
     }
 
-    /// What the group tries to have unlent: its advance and one reservation, or what completes the stock for a burst.
+    /// What the group tries to have unlent: its advance and one reservation, and more while requests run in
+    /// parallel. It is at least what completes the stock for a burst.
     pub(super) fn stock_size(&self, bucket: BucketIndex) -> Amount {
         let Some(stock) = self.kept_stock(bucket) else { return 0 };
         let is_shared = self.now < stock.paused_until.plus(SHARED_MS);
         let capacity = base_capacity(self.accounts.rule_of(bucket));
         let burst = if is_shared { 0 } else { burst_stock(self.accounts.refill_of(bucket), capacity) };
         let for_burst = burst.saturating_sub(self.accounts[bucket].outstanding());
-        self.restock_level(bucket).saturating_add(stock.reservation).max(for_burst)
+        let parallel = self.accounts[bucket].outstanding().saturating_sub(stock.reservation);
+        let for_arrivals = parallel.saturating_mul(2).min(stock.reservation.saturating_mul(MAX_ARRIVALS));
+        let level = self.restock_level(bucket).saturating_add(stock.reservation).saturating_add(for_arrivals);
+        level.max(for_burst)
     }
 
     /// Returns a stock's surplus, schedules its next check, and describes it for a report. `None` without a stock.

@@ -18,6 +18,11 @@ use crate::quota_state::regions::Rules;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
 
+/// All users share the bucket of a budget without `per`. Its min advance of money is its limit divided by this.
+/// Larger: parallel first requests wait for the leader. Smaller: a lost region strands more.
+const SHARED_ADVANCE_DIVISOR: u64 = 500;
+/// That is at most this many times the ordinary minimum.
+const MAX_SHARED_ADVANCE_FACTOR: u64 = 10;
 /// Spend is measured over periods of this length. Earlier periods count half as much with each period that passes.
 /// Larger: advances stay large after traffic has moved. Smaller: they change often, and each change is a notice.
 const PERIOD_MS: u64 = 10 * 60_000;
@@ -98,7 +103,11 @@ impl QuotaState {
             self.lender().demand.get(&id).and_then(|demand| demand.peaks.get(&budget)).copied().unwrap_or(0);
         // The peak is per period, and `partition_ms` is how long a partition an advance should last through.
         let expected = peak.saturating_mul(rules.partition_ms.div_ceil(PERIOD_MS));
-        let floor = min_advance(&self.accounts.budgets[&budget].budget.unit);
+        let rule = &self.accounts.budgets[&budget].budget;
+        let mut floor = min_advance(&rule.unit);
+        if self.lends_stock() && rule.per.is_empty() && rule.unit == Unit::Cost {
+            floor = (rule.limit / SHARED_ADVANCE_DIVISOR).clamp(floor, MAX_SHARED_ADVANCE_FACTOR * floor);
+        }
         if expected <= floor { floor } else { expected.checked_next_power_of_two().unwrap_or(Amount::MAX) }
     }
 }

@@ -131,11 +131,12 @@ impl QuotaState {
         if self.accounts.refill_of(bucket).is_slow() || self.competitors(requester) == 1 {
             return;
         }
-        let third = base_capacity(self.accounts.rule_of(bucket)) / 3;
+        let capacity = base_capacity(self.accounts.rule_of(bucket));
+        let fair = capacity / (2 * self.competitors(requester));
         for lease in self.leases_of_groups(bucket) {
             let id = self.accounts[lease].session;
-            let level = self.advance_on(id, bucket).saturating_add(reservation);
-            if self.group_lease(lease).is_some_and(|lent| lent.idle > level.max(third)) {
+            let level = self.advance_on(id, bucket).saturating_add(reservation).max(fair);
+            if self.group_lease(lease).is_some_and(|lent| lent.idle > level.max(capacity / 3)) {
                 self.recall_down_to(id, bucket, level);
             }
         }
