@@ -16,7 +16,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{LocalBucket, Terms};
 use tollgate_ratelimit::window::{Refill, Window};
 
-use super::local_buckets::{Remaining, remaining};
+use super::remaining::{Remaining, remaining};
 use super::request_buckets::RequestBucket;
 
 /// How long the spend of other nodes is cached at most. They take about as long to report it.

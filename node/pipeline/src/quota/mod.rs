@@ -10,6 +10,7 @@ mod eviction;
 mod fail_open;
 pub mod large_reservations;
 mod local_buckets;
+mod remaining;
 mod reporting;
 mod request_buckets;
 pub(crate) mod usage_stats;
@@ -19,10 +20,10 @@ pub use account::is_free;
 pub(crate) use account::{Account, Billing, Circumstances, Delivery, Pricing, RowContext, source_of};
 pub(crate) use budget_status::BudgetStatus;
 pub use budget_status::budget_status_of_key;
-pub use local_buckets::available;
 pub(crate) use local_buckets::{
-    AccountRequest, AccountSource, LocalBucketError, Remaining, account, has_switched, invalidate,
-    remaining_uncached, unspent,
+    AccountRequest, AccountSource, LocalBucketError, account, has_switched, invalidate,
 };
+pub use remaining::available;
+pub(crate) use remaining::{Remaining, remaining_uncached, unspent};
 pub(crate) use reporting::reported_budgets;
 pub(crate) use request_buckets::{RequestBucket, RequestBuckets};

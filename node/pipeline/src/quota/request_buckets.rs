@@ -15,7 +15,7 @@ use tollgate_ratelimit::wallet::LocalBucket;
 
 use super::budget_headers::BudgetHeaders;
 use super::budget_status::{BudgetStatus, CachedBudgetStatus, budget_status};
-use super::local_buckets::Remaining;
+use super::remaining::Remaining;
 use super::reporting::Scarcest;
 
 /// A budget that covers a request, and the local bucket of the request's bucket.

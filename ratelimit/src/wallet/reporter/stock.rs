@@ -22,6 +22,7 @@ const SIDE_ROOM_DIVISOR: u64 = 4;
 /// A stock has this many reservations, as far as they are at most the capacity divided by `CHEAP_DIVISOR`.
 /// Larger: a lost machine takes more with it. Smaller: the first requests to a shared budget wait.
 const CHEAP_RESERVATIONS: u64 = 8;
+/// Larger: only huge budgets get them. Smaller: a lost machine takes more of a small budget.
 const CHEAP_DIVISOR: u64 = 1_000;
 /// With this many parallel requests, a limit on tokens or money is probably shared, and gets no stock for a burst.
 /// Larger: the first region keeps half of a team's limit. Smaller: a user's burst waits.
