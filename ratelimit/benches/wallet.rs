@@ -133,6 +133,7 @@ fn local_bucket(wallet: &Wallet, budget: u32, user: u32) -> Arc<LocalBucket> {
         idle_ms: None,
         has_slots: false,
         stock_ms: None,
+        max_parallel_stock: 0,
     };
     wallet.local_bucket(&name, &terms).expect("few local buckets")
 }

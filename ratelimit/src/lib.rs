@@ -18,6 +18,7 @@ pub mod budget;
 pub mod capacity;
 pub mod clock_check;
 pub mod fault;
+pub mod home;
 pub mod invalid;
 pub mod journal;
 pub mod key;

@@ -45,6 +45,8 @@ pub struct Plan {
     pub nodes: [usize; REGIONS],
     /// Whether regions may have groups.
     pub has_groups: bool,
+    /// Whether a small limit may get a home. It gets none if the nodes have too many other such limits.
+    pub has_homes: bool,
     /// The one-way latency between regions.
     pub latency_ms: u64,
     /// The interval at which clients and nodes act, which is also the latency within a region.
@@ -113,6 +115,7 @@ impl Plan {
             seed: 1,
             nodes: [3; REGIONS],
             has_groups: true,
+            has_homes: true,
             latency_ms: 150,
             step_ms: 10,
             length_ms: 150_000,
@@ -160,7 +163,8 @@ impl Plan {
     pub(super) fn config(&self, version: Version) -> Config {
         let node_regions = (0..REGIONS).flat_map(|region| vec![region; self.nodes[region]]).collect();
         let groups = Groups { relay_interval_ms: self.step_ms, has_standby: true };
-        let is_distributed = self.has_groups || self.nodes[1..].iter().any(|count| *count > 0);
+        let has_other_regions = self.nodes[1..].iter().any(|count| *count > 0);
+        let is_distributed = self.has_groups || has_other_regions;
         Config {
             budgets: vec![self.definition()],
             groups: self.has_groups.then_some(groups),
@@ -168,6 +172,7 @@ impl Plan {
             commit: Commit { global_ms: 2 * self.latency_ms, ..Commit::INSTANT },
             poll_interval_ms: self.step_ms,
             uses_shares: version == Version::Current && is_distributed,
+            uses_homes: version == Version::Current && self.has_groups && self.has_homes && has_other_regions,
             stop_timeout_ms: Some(STOP_MS),
             version,
             ..Config::new(self.seed, node_regions)

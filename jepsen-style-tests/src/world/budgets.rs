@@ -6,6 +6,7 @@
 //! with the empty key, `Key::default()`, which is the only bucket of a budget without `per`.
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
+use tollgate_ratelimit::home::SmallLimit;
 use tollgate_ratelimit::overrides::Definition;
 use tollgate_ratelimit::quota_state::command::Command;
 use tollgate_ratelimit::quota_state::regions::RegionCommand;
@@ -39,6 +40,8 @@ pub(super) struct BudgetTerms {
     pub(super) index: usize,
     pub(super) id: BudgetId,
     pub(super) terms: Terms,
+    /// Whether its buckets can have a home.
+    pub(super) is_small: bool,
 }
 
 impl ConfiguredBudget {
@@ -77,11 +80,13 @@ impl World {
             if budget.is_retired() {
                 continue;
             }
-            let mut terms = Terms::of(&self.with_override(id, budget));
+            let budget = self.with_override(id, budget);
+            let is_small = SmallLimit::of(&budget, self.nodes.len() as u64).is_some();
+            let mut terms = Terms::of(&budget);
             // A wallet derives the size of its first lease from the limit. The factor is 1 unless a scenario wants
             // larger leases. The limit that the quota state enforces stays the same.
             terms.limit *= self.config.first_lease_factor;
-            all.push(BudgetTerms { index, id, terms });
+            all.push(BudgetTerms { index, id, terms, is_small });
         }
         all
     }

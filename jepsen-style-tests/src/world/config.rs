@@ -34,6 +34,8 @@ pub struct Config {
     pub poll_interval_ms: u64,
     /// Whether wallets may hold shares of buckets that refill within seconds.
     pub uses_shares: bool,
+    /// Whether the first budget can have a home. All requests must be of one user.
+    pub uses_homes: bool,
     /// Wallets size their first lease as if each limit were this many times higher.
     pub first_lease_factor: u64,
     /// A node that has not finished a graceful stop after this time is killed. `None` lets it wait forever.
@@ -139,6 +141,7 @@ impl Config {
             commit: Commit::INSTANT,
             poll_interval_ms: 10,
             uses_shares: false,
+            uses_homes: false,
             first_lease_factor: 1,
             stop_timeout_ms: None,
             version: Version::Current,

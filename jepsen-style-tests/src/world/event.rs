@@ -47,7 +47,7 @@ pub(super) enum Event {
 
 /// An event in a node's process.
 pub(super) enum ProcessEvent {
-    /// A refused request tries again.
+    /// A refused request tries again, or a request reaches its home.
     Retry(Box<Arrival>),
     /// The report of another node's capacity queue arrives.
     CapacityReport { from: usize, report: Box<Report> },

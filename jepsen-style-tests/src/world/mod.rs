@@ -27,6 +27,7 @@ mod event;
 pub mod fault;
 pub mod ground_truth;
 mod groups;
+mod homes;
 mod inject;
 mod jobs;
 mod journal;

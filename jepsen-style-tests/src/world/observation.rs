@@ -72,6 +72,8 @@ pub struct Arrival {
     pub arrived_ms: u64,
     /// Whether it has waited for a lease.
     pub has_waited: bool,
+    /// Whether another node has sent it here, to the home of its limit.
+    pub(super) is_at_home: bool,
     /// When it was first refused and retried.
     pub(super) retries_since_ms: Option<u64>,
 }

@@ -66,11 +66,21 @@ pub(super) struct Running {
 impl World {
     /// Handles a new client request.
     pub(super) fn receive_request(&mut self, request: Request) {
-        self.admit(Arrival { request, arrived_ms: self.now_ms, has_waited: false, retries_since_ms: None });
+        self.record_demand(request.node);
+        self.admit(Arrival {
+            request,
+            arrived_ms: self.now_ms,
+            has_waited: false,
+            is_at_home: false,
+            retries_since_ms: None,
+        });
     }
 
     /// Makes one attempt to reserve for a request.
     pub(super) fn admit(&mut self, mut arrival: Arrival) {
+        if self.send_home(arrival) {
+            return;
+        }
         let request = arrival.request;
         let Some(account) = self.paying_account(request.node) else {
             self.stats.unserved += 1;

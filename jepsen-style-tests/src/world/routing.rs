@@ -8,6 +8,7 @@ use super::account::{Account, AccountState};
 use super::budgets::BudgetTerms;
 use super::config::Version;
 use super::fault::Downtime;
+use super::homes::Homes;
 use super::log::{GLOBAL, LogId};
 use super::node::Life;
 
@@ -26,14 +27,16 @@ pub(super) struct ClusterView {
     /// Whether a budget is too small to divide among groups, so that the global quota state pays.
     bypasses_groups: bool,
     /// The log that pays for new requests, unless they bypass the groups.
-    preferred: LogId,
+    pub(super) preferred: LogId,
+    pub(super) homes: Homes,
     next_sync_ms: u64,
 }
 
 impl ClusterView {
     /// Resets the fields that a real node loses in a restart. The others come from its replica, which is on disk.
-    pub(super) const fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.preferred = GLOBAL;
+        self.homes = Homes::default();
         self.next_sync_ms = 0;
     }
 }
@@ -60,12 +63,14 @@ impl World {
     /// Updates the node's view if it can reach the global leader. Then opens and closes accounts to match the view, and
     /// begins or finishes a graceful stop if one is due.
     fn sync(&mut self, node: usize) {
+        self.update_homes(node);
         if self.reaches_global(node) {
             let budgets = self.budget_terms();
             let bypasses_groups = budgets.iter().any(|budget| {
                 let name = BucketName { budget: budget.id, key: Key::default() };
                 let has_exact_leases = self.config.version == Version::Current;
-                self.global().bypasses_groups(&name, &self.nodes[node].region.to_string(), has_exact_leases)
+                let region = self.nodes[node].region.to_string();
+                self.is_home(node) || self.global().bypasses_groups(&name, &region, has_exact_leases)
             });
             let group = self.open_group(self.nodes[node].region);
 
@@ -113,12 +118,21 @@ impl World {
         if log != GLOBAL {
             return wallet.use_regional_exact_leases();
         }
+        wallet.use_follow_ups(self.count_nodes(node).1 > 0);
+        wallet.keep_stock(self.keeps_stock(node));
+    }
+
+    /// Whether a node is alone in its region, and keeps the region's stock.
+    pub(super) fn keeps_stock(&self, node: usize) -> bool {
+        let (own_region, elsewhere) = self.count_nodes(node);
+        own_region == 1 && elsewhere > 0 && self.allows_groups && self.config.groups.is_some()
+    }
+
+    /// The number of members in a node's region, and in the others.
+    fn count_nodes(&self, node: usize) -> (usize, usize) {
         let registered = || self.nodes.iter().filter(|other| other.is_registered());
         let own_region = registered().filter(|other| other.region == self.nodes[node].region).count();
-        let is_distant = registered().count() > own_region;
-        let allows_stock = self.allows_groups && self.config.groups.is_some();
-        wallet.use_follow_ups(is_distant);
-        wallet.keep_stock(is_distant && own_region == 1 && allows_stock);
+        (own_region, registered().count() - own_region)
     }
 
     /// Opens the accounts that a node wants, and winds down the others.

@@ -3,6 +3,7 @@
 mod capacity_sim;
 mod efficiency;
 mod health_sim;
+mod homes;
 mod machine_sim;
 mod model;
 mod model_faults;

@@ -303,10 +303,25 @@ fn a_small_limit_per_second_stays_with_the_only_group_that_uses_it() {
 }
 
 #[test]
+fn a_caller_who_exceeds_a_small_limit_in_one_region_is_refused_at_once() {
+    for nodes in 1..=3 {
+        let traffic = Traffic { regions: vec![1], interval_us: 66_000, is_random: true, duration_ms: 1_000 };
+        let healthy = Plan::healthy(Kind::Rolling(1_000), 5);
+        let plan =
+            Plan { nodes: [nodes; 3], latency_ms: 75, step_ms: 2, length_ms: 30_000, traffic, ..healthy };
+        let outcome = run(&plan, Version::Current).expect("no property is violated");
+
+        let late = outcome.refused.iter().filter(|refusal| refusal.wait_ms > plan.latency_ms).count();
+        assert!(late * 40 < outcome.refused.len(), "{nodes} nodes: {late} of {}", outcome.refused.len());
+        assert!(compare_plan(&plan).per_mille() >= 950, "{nodes} nodes");
+    }
+}
+
+#[test]
 fn a_limit_per_second_soon_bypasses_a_group_that_has_more_busy_nodes_than_it_has_requests() {
     for seed in 0..10 {
         let traffic = Traffic { regions: vec![1], interval_us: 150_000, is_random: true, duration_ms: 200 };
-        let healthy = Plan::healthy(Kind::EverySecond, 2);
+        let healthy = Plan { has_homes: false, ..Plan::healthy(Kind::EverySecond, 2) };
         let plan = Plan { seed, nodes: [1, 3, 0], latency_ms: 10, length_ms: 30_000, traffic, ..healthy };
         let outcome = run(&plan, Version::Current).expect("no property is violated");
 
@@ -323,6 +338,7 @@ fn a_partitioned_region_gets_its_advance_of_a_bypassed_limit_back() {
     let faults = [(30_000, Fault::Region(1, Partition)), (90_000, Fault::Region(1, Heal))];
     let mut plan = plan(Kind::EverySecond, 4, &faults);
     plan.traffic.interval_us = 300_000;
+    plan.has_homes = false;
     let outcome = run(&plan, Version::Current).expect("no property is violated");
 
     let before = outcome.admitted.iter().filter(|one| (20_000..29_000).contains(&one.arrived_ms));

@@ -6,6 +6,7 @@ import json
 import random
 import subprocess
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -21,6 +22,10 @@ class Admission:
 
     is_served: bool
     wait: float
+
+
+# Takes a region, a user and a scenario.
+Send = Callable[[str, str, str], Awaitable[Admission]]
 
 
 def start(stack: contextlib.ExitStack, command: list[str]) -> int:

@@ -10,11 +10,11 @@ import asyncio
 import contextlib
 import random
 import tempfile
-from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from gateways import Admission, Cluster, RedisCounter
+import shared_limit
+from gateways import Admission, Cluster, RedisCounter, Send
 
 REGIONS = ["eu", "us", "ap"]
 REGULAR_USERS = 45
@@ -29,9 +29,8 @@ LIMITS: dict[str, dict[str, object]] = {
     "1 USD a day": {"limit": "1 USD", "window": {"every": "day"}},
     "20 USD a day": {"limit": "20 USD", "window": {"every": "day"}},
 }
-
-# Takes a region, a user and a scenario.
-Send = Callable[[str, str, str], Awaitable[Admission]]
+# Requests per second, for all callers together.
+SHARED_LIMITS = [5, 20]
 
 
 @dataclass(frozen=True)
@@ -74,14 +73,18 @@ async def measure(send: Send, scenario: str, arrivals: list[Arrival]) -> str:
     return f"{percentiles(first, 50, 95)} | {percentiles(later, 50, 99)} | {refused}"
 
 
+def budget(scenario: str, spec: dict[str, object]) -> dict[str, object]:
+    return spec | {"match": {"headers": [{"name": "x-scenario", "value": scenario}]}}
+
+
 async def compare(arguments: argparse.Namespace) -> None:
     arrivals = draw_arrivals(arguments.rate, arguments.seconds)
     delay = arguments.round_trip_ms / 2000
     scenarios = {name: f"limit-{number}" for number, name in enumerate(LIMITS)}
-    budgets = [
-        LIMITS[name] | {"per": ["header:x-user"], "match": {"headers": [{"name": "x-scenario", "value": scenario}]}}
-        for name, scenario in scenarios.items()
-    ]
+    budgets = [budget(scenario, LIMITS[name] | {"per": ["header:x-user"]}) for name, scenario in scenarios.items()]
+    for limit in SHARED_LIMITS:
+        budgets.append(budget(f"shared-{limit}", {"unit": "requests", "limit": limit, "window": {"rolling": "1s"}}))
+    shared_rows: list[str] = []
 
     print("| Limit for each user | Nodes per region | First request, p50 / p95 | Later requests, p50 / p99 | Refused |")
     print("| --- | --- | --- | --- | --- |")
@@ -96,7 +99,13 @@ async def compare(arguments: argparse.Namespace) -> None:
             await asyncio.sleep(SETTLE_SECONDS)
             for name, scenario in scenarios.items():
                 print(f"| {name} | {nodes} | {await measure(cluster.send, scenario, arrivals)} |", flush=True)
+            for limit in SHARED_LIMITS:
+                cells = await shared_limit.measure(cluster.send, f"shared-{limit}", limit, arguments.seconds)
+                shared_rows.append(f"| {limit} requests a second | {nodes} | {cells} |")
         await asyncio.sleep(2)  # The relays and the provider finish their connections.
+
+    print("\n| Shared limit | Nodes per region | Served | Median wait, busiest region | Median wait, others |")
+    print("| --- | --- | --- | --- | --- |", *shared_rows, sep="\n")
 
 
 def main() -> None:

@@ -10,7 +10,7 @@ use openraft::Instant as _;
 use crate::gossip::{run as gossiping, socket};
 use crate::run::{Node, Wallets};
 use crate::wallet::NodeWalletStats;
-use crate::wallet::metric_names::{COMMIT, DENIED, FLUSH, GRANTED, RECALLED, ROUND_TRIP, WAIT};
+use crate::wallet::metric_names::{COMMIT, COUNTED, DENIED, FLUSH, GRANTED, RECALLED, ROUND_TRIP, WAIT};
 
 /// After this long without a response, a leader or a quorum counts as lost. An election takes less time.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ const FAILS: &str = "tollgate.journal.fails";
 const FAIL_OPEN: &str = "tollgate.fail_open.seconds_left";
 
 /// The name and help text of each metric.
-pub const DESCRIPTIONS: [(&str, &str); 44] = [
+pub const DESCRIPTIONS: [(&str, &str); 45] = [
     (COMMIT, "Seconds from proposing batches to applying them (leader only)."),
     (FLUSH, "Journal flush duration in seconds."),
     (ROUND_TRIP, "Batch round-trip time in seconds."),
@@ -59,6 +59,7 @@ pub const DESCRIPTIONS: [(&str, &str); 44] = [
     (GRANTED, "Leases granted to this node or increased."),
     (RECALLED, "Leases partly recalled from this node."),
     (DENIED, "Denied lease requests, by reason."),
+    (COUNTED, "Requests of other nodes that this node admitted as the home of a small rate limit."),
     (RECORDS, "Records written to the journal."),
     (TERM, "The current Raft term."),
     (LEADS, "1 on the leader."),

@@ -83,6 +83,8 @@ pub const SEPARATE_REVISION_LIMITS: u32 = 10;
 pub const BATCHES_IN_FLIGHT: u32 = 10;
 /// Regional groups keep a stock, and two nodes can form one.
 pub const REGIONAL_STOCK: u32 = 10;
+/// Every node can be the home of a small limit.
+pub const HOMES: u32 = 10;
 
 /// Each old rule of the quota state, and the format that replaces it.
 const OLD_QUOTA_RULES: [(OldRule, u32); 10] = [

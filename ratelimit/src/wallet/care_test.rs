@@ -23,6 +23,7 @@ fn terms(enforcement: Enforcement) -> Terms {
         idle_ms: None,
         has_slots: false,
         stock_ms: None,
+        max_parallel_stock: 0,
     }
 }
 

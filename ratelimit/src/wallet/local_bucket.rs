@@ -18,7 +18,7 @@ use super::sync::{AtomicBool, AtomicU64, Ordering, Swap};
 use crate::budget::{BucketName, Budget, Enforcement};
 use crate::fault::{self, PlantedFault};
 use crate::quota_state::command::LeaseId;
-use crate::stock::stock_ms;
+use crate::stock::{max_parallel_stock, stock_ms};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT, Unit};
 use crate::window::{Refill, is_divisible};
@@ -40,6 +40,8 @@ pub struct Terms {
     pub has_slots: bool,
     /// How long a region keeps a stock of a bucket after its last use, if at all.
     pub stock_ms: Option<u64>,
+    /// The most that this stock may grow by for parallel requests.
+    pub max_parallel_stock: Amount,
 }
 
 impl Terms {
@@ -54,16 +56,17 @@ impl Terms {
             idle_ms: budget.idle_ms(),
             has_slots: budget.has_slots(),
             stock_ms: stock_ms(budget),
+            max_parallel_stock: max_parallel_stock(budget),
         }
     }
 
     /// The most that a bucket holds.
-    pub(super) const fn capacity(&self) -> Amount {
+    pub(crate) const fn capacity(&self) -> Amount {
         if let Refill::Rolling { burst, .. } = self.refill { burst } else { self.limit }
     }
 
     /// Whether the budget is a strict limit on the rate of requests that is too small to divide among the nodes.
-    pub(super) fn is_too_small_to_divide(&self, node_count: u64) -> bool {
+    pub(crate) fn is_too_small_to_divide(&self, node_count: u64) -> bool {
         self.unit == Unit::Requests
             && self.enforcement == Enforcement::Strict
             && self.refill.is_rate()
@@ -141,6 +144,9 @@ pub struct LocalBucket {
     is_denied: AtomicBool,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
+    /// These two never decide whether an amount may be spent, so the model checker need not track them.
+    is_home: std::sync::atomic::AtomicBool,
+    is_used_elsewhere: std::sync::atomic::AtomicBool,
     pub(super) refill_queue: RefillQueue,
     /// What running streams are expected to add to their reservations.
     pub(super) streams: StreamDemand,
@@ -169,6 +175,8 @@ impl LocalBucket {
                 denials: Mutex::default(),
                 is_denied: AtomicBool::new(false),
                 wanted: AtomicU64::new(0),
+                is_home: false.into(),
+                is_used_elsewhere: false.into(),
                 refill_queue: RefillQueue::default(),
                 streams: StreamDemand::new(),
             }
@@ -188,6 +196,24 @@ impl LocalBucket {
     /// Whether the budget limits concurrency.
     pub const fn has_slots(&self) -> bool {
         self.has_slots
+    }
+
+    /// Sets whether this node is the bucket's [home](crate::home), which holds all of it as a share.
+    pub fn set_home(&self, is_home: bool) {
+        self.is_home.store(is_home, Ordering::Relaxed);
+    }
+
+    /// Sets whether another region uses a limit that is too small to divide. The node then keeps no stock of it.
+    pub(crate) fn set_used_elsewhere(&self, is_used: bool) {
+        self.is_used_elsewhere.store(is_used, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_used_elsewhere(&self) -> bool {
+        self.is_used_elsewhere.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_home(&self) -> bool {
+        self.is_home.load(Ordering::Relaxed)
     }
 
     /// The budget's limit per window.

@@ -208,6 +208,7 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
         idle_ms: None,
         has_slots: false,
         stock_ms: None,
+        max_parallel_stock: 0,
     };
     let name = pair.local_buckets[0].name().clone();
     pair.wallets[0].local_bucket(&name, &terms).unwrap();
@@ -237,6 +238,7 @@ fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
             idle_ms: None,
             has_slots: false,
             stock_ms: None,
+            max_parallel_stock: 0,
         };
         pair.wallets[0].local_bucket(&name, &terms).unwrap();
         while let Ok(hold) = pair.reserve(0, 1) {

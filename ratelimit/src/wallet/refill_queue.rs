@@ -1,7 +1,7 @@
 //! Orders and bounds the requests that wait for a rolling bucket whose rest is in use.
 //!
-//! A request waits only if the queue ahead of it can be served in time, and asks the wallet only when its turn has come.
-//! Otherwise newer requests would take each refill, and it would be refused after its whole wait.
+//! A request waits only if the queue ahead of it can be served in time, and asks the wallet only when its turn has
+//! come. Otherwise newer requests would take each refill, and it would be refused after its whole wait.
 
 use std::sync::Arc;
 // These values never decide whether an amount may be spent, so the model checker need not track them.
@@ -17,11 +17,17 @@ use crate::window::{Refill, Window};
 /// Larger: requests are refused that could be served. Smaller: the last in the queue is refused after its wait.
 const MARGIN_MS: u64 = 1_000;
 
+/// After a refusal under a limit on requests, no request joins the queue for this long.
+/// Larger: a request after a burst is refused although it could be served. Smaller: waiters lose to other nodes.
+const OVERLOAD_MS: u64 = 2_000;
+
 /// The expected costs of all requests that have ever joined and left a local bucket's queue. Both totals wrap.
 #[derive(Debug, Default)]
 pub(super) struct RefillQueue {
     joined: AtomicU64,
     left: AtomicU64,
+    /// The `NodeTime` until which a limit on requests counts as overloaded, because the queue has refused one.
+    overloaded_until: AtomicU64,
 }
 
 /// A request's place in the queue. Dropping it frees the place.
@@ -88,8 +94,14 @@ impl LocalBucket {
         let refills = rate.amount_in(wait_ms.saturating_sub(MARGIN_MS)) / handle.shared.node_count().max(1);
         let missing = ahead.saturating_add(amount).saturating_sub(obtainable.saturating_add(refills));
         let can_be_first = ahead == 0 && amount <= obtainable.saturating_add(rate.amount_in(wait_ms));
-        if missing > 0 && !can_be_first {
-            return RefillWait::Refused { retry_ms: rate.ms_for(missing) };
+        // Under a lasting overload, new requests on any node take each refill at once, so waiting serves no more.
+        let overloaded_until = &self.refill_queue.overloaded_until;
+        let is_overloaded = now.0 < overloaded_until.load(Ordering::Relaxed);
+        if is_overloaded || (missing > 0 && !can_be_first) {
+            if budget.unit == Unit::Requests {
+                overloaded_until.store(now.plus(wait_ms.min(OVERLOAD_MS)).0, Ordering::Relaxed);
+            }
+            return RefillWait::Refused { retry_ms: rate.ms_for(missing.max(1)) };
         }
         let cost = handle.usage.last_cost().clamp(1, amount.max(1));
         let place = self.refill_queue.joined.fetch_add(cost, Ordering::Relaxed);

@@ -84,3 +84,27 @@ fn requests_move_up_as_earlier_ones_leave() {
     waiters.clear();
     assert_eq!(places(&waiters), [0]);
 }
+
+#[test]
+fn nobody_waits_for_a_limit_on_requests_while_refusals_continue() {
+    #[rustfmt::skip]
+    let cases = [
+        // unit             after_ms  waits  why
+        (Unit::Requests,       1_000, false),
+        (Unit::Requests,       2_000, true),  // the overload was only a burst
+        (Unit::TotalTokens,    1_000, true),  // small requests would starve a large one
+    ];
+    for (unit, after_ms, waits) in cases {
+        let bucket @ (budget, local_bucket) = &contended(unit, 60, 1);
+        drop(fill(bucket, 1, 0));
+        let now = NOW.plus(after_ms);
+        local_bucket.deny(DenialQuery { amount: 1, need: 1 }, Denied::Contended, now.plus(250), now);
+        let wait = local_bucket.wait_for_refill(
+            (budget, RefillBalance { available: 0, unspent: 0 }),
+            1,
+            WAIT_MS,
+            now,
+        );
+        assert_eq!(matches!(wait, RefillWait::Queued(_)), waits, "{:?} after {after_ms} ms", budget.unit);
+    }
+}

@@ -249,9 +249,13 @@ impl SharedState {
         self.uses_fast_exact_leases.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn uses_fast_exact_leases(&self) -> bool {
+        self.uses_fast_exact_leases.load(Ordering::Relaxed)
+    }
+
     pub(super) fn uses_exact_leases(&self, refill: Refill) -> bool {
         self.uses_exact_leases.load(Ordering::Relaxed)
-            || (refill.is_fast_rolling() && self.uses_fast_exact_leases.load(Ordering::Relaxed))
+            || (refill.is_fast_rolling() && self.uses_fast_exact_leases())
     }
 
     pub(super) fn set_keeps_stock(&self, keeps_stock: bool) {

@@ -207,6 +207,7 @@ fn terms(enforcement: Enforcement, limit: Amount) -> Terms {
         idle_ms: None,
         has_slots: false,
         stock_ms: None,
+        max_parallel_stock: 0,
     }
 }
 

@@ -226,6 +226,14 @@ impl Gossip {
         });
     }
 
+    /// Announces this node's demand for small limits in the next round.
+    pub(crate) fn announce_demand(&self, demand: String) {
+        self.local_status.send_if_modified(|status| {
+            status.demand = demand;
+            false // Not urgent.
+        });
+    }
+
     /// Immediately announces whether this node accepts requests.
     pub fn announce_serving_state(&self, state: ServingState) {
         self.local_status.send_if_modified(|status| {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use chitchat::{ChitchatId, NodeState};
+use tollgate_ratelimit::home::MAX_ANNOUNCEMENT_BYTES;
 
 use crate::state::nodes::Member;
 
@@ -15,15 +16,17 @@ pub type NodeId = u64;
 pub type View = BTreeMap<NodeId, Peer>;
 
 /// The maximum total size of one node's keys and values. A chitchat datagram may carry those of every node.
-pub const MAX_STATE_BYTES: usize = 1_024;
-/// The part of `MAX_STATE_BYTES` that is for backend health.
+pub const MAX_STATE_BYTES: usize = 1_024 + MAX_DEMAND_BYTES;
+/// The part of `MAX_STATE_BYTES` that is for the demand for small limits.
+const MAX_DEMAND_BYTES: usize = DEMAND.len() + MAX_ANNOUNCEMENT_BYTES;
+/// The part that is for backend health.
 const MAX_HEALTH_BYTES: usize = 448;
 /// The max size of a node's findings about backends.
 pub const MAX_FINDINGS_BYTES: usize = MAX_HEALTH_BYTES - FINDINGS.len();
 /// The part that is for the serving state, the applied index and groups.
 const MAX_STATUS_BYTES: usize = 64;
 /// The rest is for static information.
-const MAX_INFO_BYTES: usize = MAX_STATE_BYTES - MAX_HEALTH_BYTES - MAX_STATUS_BYTES;
+const MAX_INFO_BYTES: usize = MAX_STATE_BYTES - MAX_DEMAND_BYTES - MAX_HEALTH_BYTES - MAX_STATUS_BYTES;
 
 // The chitchat keys. One that ends in a slash is a prefix, followed by a group's number.
 const NAME: &str = "name";
@@ -39,6 +42,7 @@ const PERMANENT: &str = "stays";
 const SERVING_STATE: &str = "duty";
 const APPLIED: &str = "applied";
 const FINDINGS: &str = "findings";
+const DEMAND: &str = "demand";
 const GROUP: &str = "group/";
 const NO_GROUP: &str = "no-group";
 /// This key is present while the node is unreachable.
@@ -71,13 +75,15 @@ pub enum ServingState {
     Leaving,
 }
 
-/// State that changes while a node runs, and is announced immediately.
+/// State that changes while a node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
     /// Whether the node accepts new requests.
     pub serving_state: ServingState,
     /// What the node has found about the health of backends. Gossip does not interpret it.
     pub findings: String,
+    /// The node's demand for small limits. Gossip does not interpret it.
+    pub demand: String,
     /// The node's regional groups, each with the term in which the node leads it, or 0.
     pub groups: BTreeMap<u32, u64>,
     /// Whether the node gets no log entries, because the leader cannot call it.
@@ -143,6 +149,9 @@ pub(super) fn encode_state(info: &NodeInfo, status: &NodeStatus, applied: u64) -
     if status.findings.len() <= MAX_FINDINGS_BYTES {
         entries.insert(FINDINGS.to_owned(), status.findings.clone());
     }
+    if !status.demand.is_empty() {
+        entries.insert(DEMAND.to_owned(), status.demand.clone());
+    }
     entries
 }
 
@@ -173,9 +182,10 @@ fn decode_peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
     };
     let serving_state = ServingState::from_name(state.get(SERVING_STATE)?)?;
     let findings = state.get(FINDINGS).unwrap_or_default().to_owned();
+    let demand = state.get(DEMAND).unwrap_or_default().to_owned();
     let groups = decode_numbers(state, GROUP);
     let is_unreachable = state.get(UNREACHABLE).is_some();
-    let status = NodeStatus { serving_state, findings, groups, is_unreachable };
+    let status = NodeStatus { serving_state, findings, demand, groups, is_unreachable };
     let applied = state.get(APPLIED)?.parse().ok()?;
     let peer = Peer { info, status, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr };
     Some((node, peer))

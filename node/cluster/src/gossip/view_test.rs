@@ -31,6 +31,7 @@ fn gossip_state_round_trips() {
     let status = NodeStatus {
         serving_state: ServingState::Draining,
         findings,
+        demand: "a:1: ".to_owned(),
         groups: [(4, 2)].into(),
         is_unreachable: true,
     };
@@ -102,6 +103,7 @@ fn gossip_state_size_is_bounded() {
         &NodeStatus {
             serving_state: ServingState::Draining,
             findings,
+            demand: "d".repeat(MAX_ANNOUNCEMENT_BYTES),
             groups: [(4_000, 9_000)].into(),
             is_unreachable: true,
         },

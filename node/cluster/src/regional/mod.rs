@@ -1,5 +1,5 @@
-//! Runs regional groups on a node. A regional group is a second Raft group of two or three nodes, which leases quota from the
-//! global quota state and grants leases within its region. Its quota logic is in
+//! Runs regional groups on a node. A regional group is a second Raft group of two or three nodes, which leases quota
+//! from the global quota state and grants leases within its region. Its quota logic is in
 //! [`tollgate_ratelimit::quota_state::regions`]. This module provides the Raft log, the voters and the link to the
 //! global quota state.
 //!

@@ -153,10 +153,14 @@ fn next_report(local_group: &LocalGroup, sent: u64) -> Option<(u64, Vec<Command>
 
 /// Proposes a report. Returns `false` if it must be proposed again, as after it has overtaken the previous one.
 async fn write_report(forward: &Forward, commands: Vec<Command>) -> bool {
-    let is_follow_up = |command: &Command| matches!(command, Command::Region(command) if matches!(**command, RegionCommand::FollowUp { .. }));
     let follow_up = commands.iter().position(is_follow_up);
     let Some(outcomes) = write(forward, commands).await else { return false };
     follow_up.is_none_or(|position| outcomes.get(position) == Some(&Outcome::Done))
+}
+
+fn is_follow_up(command: &Command) -> bool {
+    let Command::Region(command) = command else { return false };
+    matches!(**command, RegionCommand::FollowUp { .. })
 }
 
 /// Periodically frees the leases of nodes that are gone, and checks the group's time.

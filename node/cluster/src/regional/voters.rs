@@ -1,5 +1,6 @@
-//! Selects a group's voters: up to three nodes of its region, spread over as many zones as possible. Uses the same steps as
-//! the global membership ([`crate::members`]), except that a node is a member only while it votes or is about to.
+//! Selects a group's voters: up to three nodes of its region, spread over as many zones as possible. Uses the same
+//! steps as the global membership ([`crate::members`]), except that a node is a member only while it votes or is about
+//! to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -68,6 +68,7 @@ use crate::consensus::Consensus;
 use crate::critical;
 use crate::gossip::Gossip;
 use crate::gossip::view::ServingState;
+use crate::homes::CountService;
 use crate::identity::NodeName;
 use crate::identity::node_identity::NodeIdentity;
 use crate::identity::secret::Purpose;
@@ -95,6 +96,7 @@ pub struct Node {
     member: Member,
     /// Sends queries to other nodes, and serves theirs.
     peer_query: PeerQuery,
+    count_service: CountService,
     gossip: Arc<Gossip>,
     /// Each node's start counter as it was a few seconds ago. It distinguishes a node that has just started, and that
     /// gossip has not seen yet, from one that is down.
@@ -135,6 +137,7 @@ impl Node {
             keys,
             global,
             peer_query,
+            count_service,
             tunnels: _,
             fail_open,
             group_handlers,
@@ -171,6 +174,7 @@ impl Node {
             served,
             member,
             peer_query,
+            count_service,
             gossip,
             past_incarnations: Arc::default(),
             progress: Arc::default(),

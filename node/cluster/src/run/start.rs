@@ -18,6 +18,7 @@ use super::settings::{MissingAdvertiseAddress, Settings};
 use crate::backup::prepare_first_start;
 use crate::consensus::{Consensus, ConsensusError};
 use crate::gossip::tunnels::Tunnels;
+use crate::homes::CountService;
 use crate::identity::directory::{Directory, DirectoryError};
 use crate::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use crate::identity::{Admitted, JoiningNode};
@@ -47,6 +48,7 @@ pub(super) struct Started {
     /// The cluster-wide Raft group, as opposed to a regional one.
     pub(super) global: Consensus,
     pub(super) peer_query: PeerQuery,
+    pub(super) count_service: CountService,
     pub(super) tunnels: Tunnels,
     pub(super) fail_open: Arc<FailOpen>,
     /// The table to which regional groups add their RPC handlers later.
@@ -195,6 +197,7 @@ async fn start_services(
     let peer_query = PeerQuery::new(peers.clone(), replica.clone());
     let fail_open = Arc::new(FailOpen::load(&settings.data, &member.name));
     peer_query.serve(&mut handlers, settings.max_format(), Arc::clone(&fail_open));
+    let count_service = CountService::serve(replica.clone(), &mut handlers);
     peer_relay::serve(&mut handlers, peers);
     let tunnels = Tunnels::serve(peers.clone(), &mut handlers);
     let known = replica.clone();
@@ -211,6 +214,7 @@ async fn start_services(
         keys,
         global,
         peer_query,
+        count_service,
         tunnels,
         fail_open,
         group_handlers,

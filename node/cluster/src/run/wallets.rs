@@ -25,6 +25,7 @@ use super::Node;
 use super::fail_open::FailOpen;
 use super::refusals::{RecentRefusals, Refusing, RequestTotals};
 use crate::formats;
+use crate::homes::Homes;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
 use crate::wallet::{ConfigAge, NodeWallet, NodeWalletStats};
@@ -61,6 +62,7 @@ pub struct Wallets {
     /// The wallet that pays for new requests.
     current: Mutex<NodeWallet>,
     fail_open: Arc<FailOpen>,
+    homes: Homes,
     /// How often `current` has changed.
     switches: AtomicU64,
     /// The latency of the current wallet, so that requests need not lock it.
@@ -101,6 +103,7 @@ impl Wallets {
         let wallets = Arc::new(Self {
             global,
             opening: opening.abort_handle(),
+            homes: Homes::new(Arc::clone(&groups.setup), node.count_service.clone()),
             groups,
             current: Mutex::new(first),
             fail_open: Arc::clone(&node.fail_open),
@@ -110,6 +113,7 @@ impl Wallets {
             refusals: Mutex::default(),
             global_progress: Mutex::new(LogProgress { applied: None, seen_at: Instant::now() }),
         });
+        node.count_service.set_wallets(&wallets);
         critical::spawn("wallet selection", run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
@@ -122,6 +126,11 @@ impl Wallets {
     /// Returns the wallet that pays for new requests.
     pub fn current(&self) -> NodeWallet {
         self.current.lock().clone()
+    }
+
+    /// The nodes that count small limits for the others.
+    pub const fn homes(&self) -> &Homes {
+        &self.homes
     }
 
     /// Whether an operator's order to serve strict budgets without a quorum applies now. Costs one atomic load.
@@ -370,6 +379,7 @@ async fn run(wallets: Weak<Wallets>) {
         wallets.latency_ms.store(latency_ms, Ordering::Relaxed);
         wallets.update_sharing();
         wallets.update_distance();
+        wallets.homes.update();
         wallets.update_ledger_room();
         wallets.record_global_progress();
         wallets.record_refusals();

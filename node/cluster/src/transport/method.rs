@@ -41,6 +41,8 @@ pub enum Method {
     Relay,
     /// Gossip datagrams in both directions, between nodes that UDP does not connect.
     Gossip,
+    /// Asks a small limit's home to count a request.
+    Count,
 }
 
 /// The path of the join RPC, the only one that needs no client certificate.
@@ -63,7 +65,7 @@ struct MethodSpec {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Append,
         Self::AppendOnce,
         Self::Vote,
@@ -80,6 +82,7 @@ impl Method {
         Self::Fetch,
         Self::Relay,
         Self::Gossip,
+        Self::Count,
     ];
 
     /// Returns the method with this gRPC path.
@@ -132,6 +135,7 @@ impl Method {
             Self::Fetch => ("/tollgate.Raft/Fetch", 2 * MIB, 30),
             Self::Relay => ("/tollgate.Node/Relay", 64 * MIB, 30),
             Self::Gossip => ("/tollgate.Node/Gossip", 64 * KIB, 10),
+            Self::Count => ("/tollgate.Wallet/Count", MIB, 10),
         };
         MethodSpec { path, max_request_bytes, deadline_s }
     }

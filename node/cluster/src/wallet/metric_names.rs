@@ -12,5 +12,7 @@ pub(crate) const WAIT: &str = "tollgate.leases.wait.seconds";
 pub(crate) const GRANTED: &str = "tollgate.leases.granted";
 /// Leases that the leader partially recalled.
 pub(crate) const RECALLED: &str = "tollgate.leases.recalled";
+/// Requests of other nodes that this node has admitted as the home of a small limit.
+pub(crate) const COUNTED: &str = "tollgate.leases.counted";
 /// Lease requests that the leader denied, by reason.
 pub(crate) const DENIED: &str = "tollgate.leases.denied";

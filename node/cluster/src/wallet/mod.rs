@@ -202,6 +202,19 @@ impl NodeWallet {
         intent: &Intent,
         max_wait: Duration,
     ) -> Result<Reservation, Refused> {
+        let hold = self.hold((local_buckets, amounts), intent, max_wait).await?;
+        let (reservation, write) = Reservation::new(&self.shared, local_buckets, hold, intent);
+        write.with_max_stall(MAX_STALL).await.map_err(|JournalFailed| JOURNAL_FAILED)?;
+        Ok(reservation)
+    }
+
+    /// The part of `reserve` that comes before the journal record.
+    async fn hold(
+        &self,
+        (local_buckets, amounts): (&Arc<[Arc<LocalBucket>]>, &[Amount]),
+        intent: &Intent,
+        max_wait: Duration,
+    ) -> ReserveResult {
         let shared = &self.shared;
         if shared.journal.is_broken() || shared.journal.stalled_for() >= MAX_STALL {
             return Err(JOURNAL_FAILED);
@@ -216,17 +229,11 @@ impl NodeWallet {
         let portions: SmallVec<[Portion<'_>; INLINE_BUDGETS]> = portions.collect();
         let max_wait_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
 
-        match shared.reserve(&portions, max_wait_ms).await {
-            Ok(granted) => {
-                let (reservation, write) = Reservation::new(shared, local_buckets, granted, intent);
-                write.with_max_stall(MAX_STALL).await.map_err(|JournalFailed| JOURNAL_FAILED)?;
-                Ok(reservation)
-            }
-            Err(refused) => {
-                shared.counters.refused.fetch_add(1, Ordering::Relaxed);
-                Err(refused)
-            }
+        let reserved = shared.reserve(&portions, max_wait_ms).await;
+        if reserved.is_err() {
+            shared.counters.refused.fetch_add(1, Ordering::Relaxed);
         }
+        reserved
     }
 
     /// Asks in advance for the leases that a streaming response will need as it grows. Returns `false` if the response

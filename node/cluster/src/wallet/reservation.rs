@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tollgate_ratelimit::journal::{
@@ -20,11 +21,13 @@ use tollgate_ratelimit::journal::{
 use tollgate_ratelimit::quota_state::command::LeaseId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{LocalBucket, Portion, Refused, ReservedPortion, Ticket, WalletReservation};
+use tollgate_ratelimit::wallet::{
+    LocalBucket, Portion, RefusalReason, Refused, ReservedPortion, Ticket, WalletReservation,
+};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::journal::{JournalFailed, PendingWrite};
-use super::{DRAINING, JOURNAL_FAILED, QuotaRequest, ReserveResult, Shared, clock};
+use super::{DRAINING, JOURNAL_FAILED, MAX_STALL, NodeWallet, QuotaRequest, ReserveResult, Shared, clock};
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
 /// Larger: the provider generates more beyond the reservation. Smaller: a recall is too slow to save the response.
@@ -249,6 +252,24 @@ impl Reservation {
     }
 }
 
+impl NodeWallet {
+    /// Spends one unit for a request that is recorded elsewhere. Returns once that is in the journal.
+    pub(crate) async fn spend_one(
+        &self,
+        local_bucket: Arc<LocalBucket>,
+        intent: Intent,
+        max_wait: Duration,
+    ) -> Result<(), RefusalReason> {
+        let local_buckets = Arc::from([local_bucket]);
+        let reserved = self.hold((&local_buckets, &[1]), &intent, max_wait).await;
+        let hold = reserved.map_err(|refused| refused.reason)?;
+        // Both records are appended at once, because a restart would add a reservation without its end to the ledger.
+        let (reservation, _reserved_write) = Reservation::new(&self.shared, &local_buckets, hold, &intent);
+        let Some(write) = reservation.settle(&[1], intent.key, Row::default()) else { return Ok(()) };
+        write.with_max_stall(MAX_STALL).await.map_err(|JournalFailed| JOURNAL_FAILED.reason)
+    }
+}
+
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.cancel_extension();
@@ -340,6 +361,7 @@ mod tests {
             idle_ms: None,
             has_slots: false,
             stock_ms: None,
+            max_parallel_stock: 0,
         };
         let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
         let local_buckets: Arc<[_]> = Arc::from([shared.wallet.local_bucket(&bucket, &terms).unwrap()]);

@@ -30,6 +30,7 @@ fn local_bucket(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<LocalBu
         idle_ms: None,
         has_slots: false,
         stock_ms: None,
+        max_parallel_stock: 0,
     };
     wallet.local_bucket(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
 }

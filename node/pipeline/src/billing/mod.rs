@@ -80,7 +80,8 @@ pub(crate) struct Admission {
     pub(crate) early_usage: Option<Box<MeteredUsage>>,
     /// Which API key and which kind of deployment the current attempt has used.
     pub(crate) delivery: Delivery,
-    /// The request limits that were charged when an attempt started. A retry does not charge them again.
+    /// The request limits that their homes have counted, or that were charged when an attempt started. A retry does not
+    /// charge them again.
     pub(crate) prepaid: Vec<BucketName>,
     pub(crate) kind: Kind,
     pub(crate) config: Arc<ActiveConfig>,
@@ -284,7 +285,7 @@ impl Admission {
     /// The budgets that the response's headers report on. They can be kept until after the request is settled.
     pub(crate) fn budget_report(&self) -> Option<BudgetReport> {
         self.active.as_ref().map(|active| BudgetReport {
-            buckets: Arc::clone(&active.account.buckets),
+            buckets: Arc::clone(active.account.reported_buckets()),
             member: Arc::clone(&self.member),
         })
     }

@@ -40,6 +40,8 @@ pub(crate) struct Account {
     /// All budgets that cover the request. `buckets` is the same, except that it omits the cost budgets if the model is
     /// free.
     pub(crate) covering: Arc<RequestBuckets>,
+    /// If the homes of some budgets have counted the request, `buckets` lacks them, and this has all.
+    reported: Option<Arc<RequestBuckets>>,
     /// `None` if the model has no known price.
     pub price: Option<Arc<Price>>,
     /// What the model catalog knows about the model, apart from its price.
@@ -116,6 +118,7 @@ impl Account {
         Self {
             buckets: charged(&covering, price.as_deref()),
             covering,
+            reported: None,
             facts: prices.facts(backend, &model, day),
             rules: Arc::new(prices.rules(backend, &model, day)),
             key: Arc::new(key),
@@ -142,6 +145,7 @@ impl Account {
         Self {
             buckets: Arc::default(),
             covering: Arc::default(),
+            reported: None,
             facts: prices.facts(backend, model, key.hour / 24),
             rules: Arc::new(prices.rules(backend, model, key.hour / 24)),
             key: Arc::new(key),
@@ -181,6 +185,16 @@ impl Account {
         } else {
             self
         }
+    }
+
+    /// Returns a copy that is charged only to `local`, because the homes of the rest have counted the request.
+    pub(crate) fn charged_locally(&self, local: RequestBuckets) -> Self {
+        Self { buckets: Arc::new(local), reported: Some(Arc::clone(&self.buckets)), ..self.clone() }
+    }
+
+    /// The budgets that the response's headers report on.
+    pub(crate) fn reported_buckets(&self) -> &Arc<RequestBuckets> {
+        self.reported.as_ref().unwrap_or(&self.buckets)
     }
 
     /// Returns a copy without the budget at `index`.

@@ -11,7 +11,6 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
-use tollgate_cluster::formats;
 use tollgate_cluster::member::Member;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_config::ActiveConfig;
@@ -19,13 +18,13 @@ use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::wallet::{Terms, WalletFull};
-use tollgate_ratelimit::window::Refill;
 
 use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
 use super::eviction::{self, Stamp, Stamps};
 use super::fail_open;
 use super::request_buckets::{RequestBucket, RequestBuckets, add_for_other_model};
+use super::small_limits::bypass_wallet;
 use super::usage_stats::UsageStatsRegistry;
 use crate::quota::account::Pricing;
 
@@ -131,7 +130,7 @@ pub(crate) fn account(
         return Ok(account);
     }
     // The account uses the regional wallet, but the global one may have to pay instead.
-    match bypass_wallet(member, &account) {
+    match bypass_wallet(member, &account.covering) {
         Some(global) => {
             BYPASS_CACHE.with_borrow_mut(|cache| cache.account(source, request, row, Some(global)))
         }
@@ -141,25 +140,8 @@ pub(crate) fn account(
 
 /// Whether another wallet should now pay for the account's requests.
 pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
-    let wallet = bypass_wallet(member, account).unwrap_or_else(|| member.wallet.current());
+    let wallet = bypass_wallet(member, &account.covering).unwrap_or_else(|| member.wallet.current());
     !wallet.ptr_eq(account.covering.wallet())
-}
-
-/// Returns the global wallet if the request should bypass the regional group. That is so if one of its rate limits is
-/// too small to be divided among regions, and the global wallet is responsive.
-fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
-    let bypasses = |bucket: &RequestBucket| {
-        matches!(Refill::of(&bucket.budget.budget), Refill::Rolling { .. } | Refill::EverySecond)
-            && member.node.replica().with_state(|state| {
-                let has_exact_leases = state.has_format(formats::EXACT_LEASES);
-                state.quota().bypasses_groups(
-                    bucket.local_bucket.name(),
-                    &member.node.member().region,
-                    has_exact_leases,
-                )
-            })
-    };
-    if account.covering.iter().any(bypasses) { member.wallet.responsive_global() } else { None }
 }
 
 /// Drops a budget and all accounts from this worker's caches, after the quota state reported that the cached budget is

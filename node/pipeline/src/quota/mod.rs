@@ -13,6 +13,7 @@ mod local_buckets;
 mod remaining;
 mod reporting;
 mod request_buckets;
+pub(crate) mod small_limits;
 pub(crate) mod usage_stats;
 pub(crate) mod wait;
 

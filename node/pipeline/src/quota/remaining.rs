@@ -1,5 +1,5 @@
-//! Reads and caches a bucket's *balance*: this node's available lease plus the *unleased* amount, which the wallet could
-//! still get.
+//! Reads and caches a bucket's *balance*: this node's available lease plus the *unleased* amount, which the wallet
+//! could still get.
 
 use tollgate_cluster::member::Member;
 use tollgate_ratelimit::budget::Budget;

@@ -93,8 +93,12 @@ impl RequestBuckets {
 
     /// Returns the buckets without the one at `index`.
     pub(crate) fn without(&self, index: usize) -> Self {
-        let others = self.all.iter().enumerate().filter(|(position, _)| *position != index);
-        Self::new(others.map(|(_, bucket)| bucket.clone()), self.wallet.clone())
+        self.only((0..self.len()).filter(|other| *other != index))
+    }
+
+    /// Returns the buckets at these indexes.
+    pub(crate) fn only(&self, indexes: impl Iterator<Item = usize>) -> Self {
+        Self::new(indexes.map(|index| self.all[index].clone()), self.wallet.clone())
     }
 
     pub(super) fn new(buckets: impl IntoIterator<Item = RequestBucket>, wallet: Option<NodeWallet>) -> Self {

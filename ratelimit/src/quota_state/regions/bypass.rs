@@ -7,6 +7,7 @@
 //!
 //! A lightly used bucket stays with the groups, which grant it without a round trip to another region, and keep
 //! granting it in a partition. Since data format 10, so does a rolling bucket that only one region uses.
+//! A bucket that keeps bypassing them gets a [home](crate::home).
 
 use super::Urgency;
 use crate::budget::{BucketName, Enforcement};
@@ -33,8 +34,12 @@ impl QuotaState {
         let refill = Refill::of(budget);
         // A budget with slots limits concurrent requests, not their rate.
         let is_rate = refill.is_rate() && !budget.has_slots();
-        if is_rate && capacity < self.region_count() as u64 {
-            return true; // Not even every region can have an advance.
+        // Not even every region can have an advance, so only a stock can serve it. That pays off for a caller's own
+        // limit, because most callers stay in one region.
+        let has_no_advance = is_rate && capacity < self.region_count() as u64;
+        let can_stay = self.lends_stock() && !budget.per.is_empty();
+        if has_no_advance && (!can_stay || self.is_leased_by_other_region(name, region)) {
+            return true;
         }
         if is_divisible(capacity, self.node_regions.len() as u64) {
             return false;
@@ -51,6 +56,26 @@ impl QuotaState {
         refill.is_fast_rolling()
             && self.is_rolling_bucket_bypassed(bucket)
             && (!self.lends_stock() || self.is_used_outside(bucket, region))
+    }
+
+    /// Whether another region than `region` uses a rate limit. Windows of one second count for a few seconds.
+    pub(crate) fn is_used_by_other_region(&self, name: &BucketName, region: &str) -> bool {
+        self.recent_buckets(name).any(|bucket| self.is_used_outside(bucket, region))
+    }
+
+    fn is_leased_by_other_region(&self, name: &BucketName, region: &str) -> bool {
+        let mut leases = self.recent_buckets(name).flat_map(|bucket| self.accounts.bucket_leases(bucket));
+        leases.any(|(_, lease)| self.region_of(lease.session) != Some(region))
+    }
+
+    /// The buckets of the current window and, if that lasts a second, of the windows just before it.
+    fn recent_buckets(&self, name: &BucketName) -> impl Iterator<Item = BucketIndex> {
+        let current = self.current_window(name).ok();
+        let starts = current.into_iter().flat_map(|window| {
+            let earlier = if window.end.since(window.start) == SECOND_MS { BYPASSED_WINDOWS } else { 0 };
+            (0..=earlier).map(move |back| window.start.minus(back * SECOND_MS))
+        });
+        starts.filter_map(|start| self.accounts.find(name, start))
     }
 
     fn is_used_outside(&self, bucket: BucketIndex, region: &str) -> bool {
@@ -90,10 +115,7 @@ impl QuotaState {
 
     /// Whether a limit per second was contended in one of its recent windows, or bypassed the groups in one.
     fn is_per_second_limit_bypassed(&self, name: &BucketName) -> bool {
-        let Ok(current) = self.current_window(name) else { return false };
-        let starts = (0..=BYPASSED_WINDOWS).map(|back| current.start.minus(back * SECOND_MS));
-        let mut recent_buckets = starts.filter_map(|start| self.accounts.find(name, start));
-        recent_buckets.any(|bucket| {
+        self.recent_buckets(name).any(|bucket| {
             let mut leases = self.accounts.bucket_leases(bucket);
             leases.any(|(lease, _)| self.is_held_by_bypassing_node(lease)) || self.is_contended(bucket)
         })

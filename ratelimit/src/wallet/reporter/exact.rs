@@ -19,13 +19,13 @@ use crate::unit::Amount;
 const MIN_PATIENCE_MS: u64 = 25;
 /// Max time that a request waits for a refill.
 /// Larger: at one second, no request is refused before its deadline. Smaller: distant nodes lose refills.
-const MAX_PATIENCE_MS: u64 = 900;
+pub(super) const MAX_PATIENCE_MS: u64 = 900;
 /// A grant is kept for this time, plus two round trips, while its request waits for the lease of another budget.
 /// Larger: other nodes are refused meanwhile. Smaller: the request loses one grant while it waits for the other.
 const MIN_KEEP_MS: u64 = 250;
 
 /// How long a request waits for a bucket to refill, instead of being refused.
-fn patience_ms(round_trip_ms: u64) -> u64 {
+pub(super) fn patience_ms(round_trip_ms: u64) -> u64 {
     (MIN_PATIENCE_MS + round_trip_ms * 3 / 2).min(MAX_PATIENCE_MS)
 }
 
@@ -35,6 +35,11 @@ impl LocalBucketState {
         let amount = self.first_waiting();
         let want = need.saturating_add(self.backlog.saturating_sub(amount));
         LeaseRequest { want, need, amount, patience_ms: Some(patience_ms(round_trip_ms)) }
+    }
+
+    /// Whether the wallet leases from a regional group that keeps a stock.
+    pub(super) fn has_regional_lender(&self) -> bool {
+        self.current().handle.shared.uses_fast_exact_leases()
     }
 
     /// Records that the current lease has a grant for the waiting requests, which they may use from `usable_at`.

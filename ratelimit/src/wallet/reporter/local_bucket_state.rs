@@ -14,6 +14,7 @@ use super::shrink::Shrinking;
 use super::stock::Stock;
 use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
+use super::wait_queue::QueueDelay;
 use crate::quota_state::command::LeaseId;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -47,6 +48,7 @@ pub(super) struct LocalBucketState {
     pub(super) waiting: BTreeMap<u64, Amount>,
     /// The sum of the amounts in `waiting`.
     pub(super) backlog: Amount,
+    pub(super) queue_delay: QueueDelay,
     pub(super) policy: Policy,
     pub(super) waits: Waits,
     /// Set while the policy is `Shared`.
@@ -110,6 +112,7 @@ impl LocalBucketState {
             used_allowance: UsedAllowance::default(),
             waiting: BTreeMap::new(),
             backlog: 0,
+            queue_delay: QueueDelay::None,
             policy,
             waits: Waits::default(),
             share_state: None,
@@ -155,7 +158,7 @@ impl LocalBucketState {
         let terms = self.local_bucket.terms();
         // No share could pay for a request that exceeds the whole bucket.
         let load = if self.first_waiting() > terms.capacity() { Load::Light } else { load };
-        let users = if self.has_stock() { Users::Here } else { Users::Anywhere };
+        let users = if self.counts_alone() { Users::Here } else { Users::Anywhere };
         Policy::choose(&terms, &self.current().handle.shared, load, users)
     }
 

@@ -18,6 +18,7 @@ fn covered_overrun_restores_at_most_the_allowance() {
         idle_ms: None,
         has_slots: false,
         stock_ms: None,
+        max_parallel_stock: 0,
     };
     let name = BucketName { budget: BudgetId(1), key: Key::default() };
     let local_bucket = LocalBucket::new(name, terms, 0, &Arc::new(SharedState::new()));

@@ -44,7 +44,7 @@ pub(super) enum Load {
 /// Where a bucket is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Users {
-    /// Only on this node, as far as it knows, so a small limit need not be divided.
+    /// Only on this node or through it, as far as it knows, so a small limit need not be divided.
     Here,
     Anywhere,
 }
@@ -103,8 +103,16 @@ mod tests {
             (TotalTokens, 9,     EverySecond, Strict,      3,     true,        Steady, Shared(EverySecond)),
         ];
         for (unit, limit, refill, enforcement, nodes, is_distributed, load, expected) in cases {
-            let terms =
-                Terms { unit, enforcement, limit, refill, idle_ms: None, has_slots: false, stock_ms: None };
+            let terms = Terms {
+                unit,
+                enforcement,
+                limit,
+                refill,
+                idle_ms: None,
+                has_slots: false,
+                stock_ms: None,
+                max_parallel_stock: 0,
+            };
             let wallet = SharedState::new();
             wallet.enable_exact_leases();
             wallet.set_node_count(nodes);

@@ -183,6 +183,7 @@ impl Reporter {
         let is_stale = self.changed.remove(&state.lease);
         let Some(entry) = self.entry(context.index) else { return };
 
+        entry.refill_before_grant(clocks.now);
         entry.install(item, context, state, clocks);
         // A stale denial is ignored, because the notification said that more has become available.
         let is_stale_denial = is_stale

@@ -4,10 +4,13 @@
 //! A share of size `n` serves `n` units per *fill time* (`fill_ms`). The *backlog* is the amount that requests are
 //! waiting for.
 
+use super::exact::patience_ms;
 use super::local_bucket_state::LocalBucketState;
 use super::share_size::RecentDemand;
+use super::wait_queue::QueueDelay;
 use crate::time::NodeTime;
 use crate::unit::Amount;
+use crate::window::SECOND_MS;
 
 /// If the cluster has no larger share to give, requests that would wait longer than this are refused.
 /// Larger: overload delays every request. Smaller: bursts that a queue would absorb are refused.
@@ -19,10 +22,18 @@ pub(super) const WARM_UP_MS: u64 = 5_000;
 impl LocalBucketState {
     /// Decides whether to refuse a new request for `amount`. For a refusal, returns how many milliseconds the request
     /// would have waited. `None` means that the request may be queued.
-    pub(super) fn refuse_overload(&mut self, amount: Amount, now: NodeTime) -> Option<u64> {
+    pub(super) fn refuse_overload(
+        &mut self,
+        amount: Amount,
+        now: NodeTime,
+        round_trip_ms: u64,
+    ) -> Option<u64> {
+        if self.local_bucket.is_home() && self.is_sharing() {
+            return self.refuse_at_home(amount, now, round_trip_ms);
+        }
         let taken = self.current().taken();
         let backlog = self.backlog;
-        if self.max_backlog_at_home().is_some_and(|max| backlog > 0 && backlog.saturating_add(amount) > max) {
+        if self.max_small_backlog().is_some_and(|max| backlog > 0 && backlog.saturating_add(amount) > max) {
             if let Some(state) = &mut self.share_state {
                 state.sizer.add_past_demand(amount);
             }
@@ -47,6 +58,48 @@ impl LocalBucketState {
         // The refused request still counts as demand, although it never takes from the share.
         state.sizer.add_past_demand(amount);
         Some(rate.ms_to_serve(backlog.saturating_add(amount)).max(1))
+    }
+
+    /// Like `refuse_overload`, at a small limit's home. Under overload it decides like one counter, which has no queue.
+    fn refuse_at_home(&mut self, amount: Amount, now: NodeTime, round_trip_ms: u64) -> Option<u64> {
+        let capacity = self.local_bucket.terms().capacity().max(1);
+        let recent = self.sample_share_demand(now)?;
+        let fill_ms = self.share_state.as_deref()?.fill_ms;
+        let rate = ShareRate { size: capacity, fill_ms };
+        let current = self.current();
+        let wait_ms = if self.has_rolling_share() {
+            current.next_refill(fill_ms, now).map_or(0, |at| at.since(now)) + rate.ms_to_serve(self.backlog)
+        } else {
+            current.handle.balance.until().since(now) + self.backlog / capacity * fill_ms
+        };
+
+        let is_overloaded = rate.ms_to_serve(recent.amount()) > recent.elapsed_ms + fill_ms;
+        let state = self.share_state.as_deref_mut()?;
+        let has_whole_limit = state.current_share.is_some_and(|share| share.size >= capacity);
+        // A bucket of one request has no room for the difference between near and distant callers' latencies.
+        let patience_ms = patience_ms(if capacity == 1 { round_trip_ms } else { 0 });
+        let max_wait_ms = if is_overloaded && has_whole_limit { patience_ms } else { MAX_QUEUE_MS };
+        if wait_ms <= max_wait_ms {
+            return None;
+        }
+        state.sizer.add_past_demand(amount);
+        Some(wait_ms)
+    }
+
+    /// The most that may wait for a small, fast limit that this node's region counts: what it serves in about a second.
+    /// `None` for any other bucket.
+    fn max_small_backlog(&self) -> Option<Amount> {
+        let terms = self.local_bucket.terms();
+        let fill_ms = terms.refill.fast_fill_ms()?;
+        let is_small = terms.is_too_small_to_divide(self.current().handle.shared.node_count());
+        if !is_small || !(self.has_stock() || self.has_regional_lender()) {
+            return None;
+        }
+        if self.queue_delay == QueueDelay::Refill {
+            return Some(0);
+        }
+        let refills = (terms.capacity().saturating_mul(SECOND_MS) / fill_ms.max(SECOND_MS)).max(1);
+        Some(if self.is_sharing() { refills } else { terms.capacity() })
     }
 }
 

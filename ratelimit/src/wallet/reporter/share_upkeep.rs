@@ -76,6 +76,15 @@ impl LocalBucketState {
         has_news || !self.windows_to_request(now).is_empty()
     }
 
+    /// Refills a small limit's share at its old size, so that a grant adds no refills for its time in transit. Requests
+    /// that the leader has counted before may have started that much later.
+    pub(super) fn refill_before_grant(&mut self, now: NodeTime) {
+        let Some(&ShareState { fill_ms, .. }) = self.share_state.as_deref() else { return };
+        if self.has_rolling_share() && self.local_bucket.is_home() {
+            self.current_mut().refill_share(fill_ms, now);
+        }
+    }
+
     /// Samples the demand, and decides whether to go on sharing and with what size.
     fn decide_share(&mut self, fill_ms: u64, now: NodeTime) -> ShareDecision {
         let request_size = self.request_size();
@@ -87,7 +96,13 @@ impl LocalBucketState {
         let reserved = self.current().handle.balance.lease.counters().held().unwrap_or(0);
         let has_requests = self.backlog > 0 || reserved > 0;
         let is_idle = now.since(self.used_at) >= BUSY_MS.max(fill_ms);
-        let stock = if self.has_rolling_share() { 0 } else { self.stock_size() };
+        let stock = if self.local_bucket.is_home() {
+            self.local_bucket.terms().capacity()
+        } else if self.has_rolling_share() {
+            0
+        } else {
+            self.stock_size()
+        };
         if !has_requests && stock == 0 && (is_idle || self.is_wasteful(recent, request_size, fill_ms)) {
             return ShareDecision::StopUntil(now);
         }
@@ -127,7 +142,7 @@ impl LocalBucketState {
     }
 
     /// Samples the demand, and returns the recent demand. `None` if the local bucket is not sharing.
-    fn sample_share_demand(&mut self, now: NodeTime) -> Option<RecentDemand> {
+    pub(super) fn sample_share_demand(&mut self, now: NodeTime) -> Option<RecentDemand> {
         let current_demand = self.current().taken().saturating_add(self.backlog);
         let Some(state) = &mut self.share_state else { return None };
         Some(state.sizer.sample(current_demand, now))

@@ -4,6 +4,8 @@
 //! The share of a rolling bucket is the current lease, which this node refills. With windows of one second, the node
 //! gets a separate share of each window in advance.
 
+use std::sync::Arc;
+
 use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::policy::{Load, Policy};
 use super::share_size::ShareSizer;
@@ -84,10 +86,9 @@ impl LocalBucketState {
         let is_steady = (self.waits.paused_until..self.waits.steady_until).contains(&now);
         let has_lease = self.current().id().is_some();
         // Only a share can be leased several windows ahead.
-        let is_stock_share = self.has_stock()
-            && self.local_bucket.refill() == Refill::EverySecond
-            && now >= self.waits.paused_until;
-        if (is_steady || is_stock_share) && has_lease { Load::Steady } else { Load::Light }
+        let is_stock_share = self.has_stock() && self.local_bucket.refill() == Refill::EverySecond;
+        let keeps_share = (is_stock_share && now >= self.waits.paused_until) || self.local_bucket.is_home();
+        if (is_steady || keeps_share) && has_lease { Load::Steady } else { Load::Light }
     }
 
     /// Whether the bucket is so small that a share of one request for every node would take more than half of it.
@@ -100,6 +101,11 @@ impl LocalBucketState {
     pub(super) fn update_policy(&mut self, now: NodeTime) {
         if self.is_sharing() {
             return;
+        }
+        // The leader refills what it has counted, so that lease must not become a share, which would refill it again.
+        let handle = &self.current().handle;
+        if handle.is_counted() && self.counts_alone() {
+            self.release_lease(&Arc::clone(&handle.shared));
         }
         self.policy = self.policy_under(self.load(now));
         if let Policy::Shared(refill) = self.policy {

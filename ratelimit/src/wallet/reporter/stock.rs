@@ -1,14 +1,13 @@
-//! The stock of a node that is alone in its region: a lease that is large enough, and lasts long enough, for a returning
-//! user not to wait for the leader. The section "Stock" of `PROTOCOL.md` has the rules.
+//! The stock of a node that is alone in its region: a lease that is large enough, and lasts long enough, for a
+//! returning user not to wait for the leader. The section "Stock" of `PROTOCOL.md` has the rules.
 //!
 //! A stock is only ever asked for as a `want`, so it takes nothing from other holders.
 
 use super::local_bucket_state::LocalBucketState;
 use super::send::REPORT_MS;
-use crate::stock::{MAX_STOCKS, burst_stock};
+use crate::stock::{MAX_STOCKS, NEGLIGIBLE_DIVISOR, burst_stock};
 use crate::time::NodeTime;
 use crate::unit::{Amount, Unit};
-use crate::window::SECOND_MS;
 
 /// After another region has needed a bucket, the node keeps no stock of it for this long.
 /// Larger: a user who was away briefly waits for the leader. Smaller: regions keep recalling from each other.
@@ -19,11 +18,9 @@ const PEAK_MS: u64 = 60_000;
 /// Beside its largest reservation, a node holds at most the bucket's capacity divided by this for further requests.
 /// Larger: parallel requests wait. Smaller: a lost machine leaves little of a small budget.
 const SIDE_ROOM_DIVISOR: u64 = 4;
-/// A stock has this many reservations, as far as they are at most the capacity divided by `CHEAP_DIVISOR`.
+/// A stock has this many reservations, as far as they are a negligible part of the bucket.
 /// Larger: a lost machine takes more with it. Smaller: the first requests to a shared budget wait.
 const CHEAP_RESERVATIONS: u64 = 8;
-/// Larger: only huge budgets get them. Smaller: a lost machine takes more of a small budget.
-const CHEAP_DIVISOR: u64 = 1_000;
 /// With this many parallel requests, a limit on tokens or money is probably shared, and gets no stock for a burst.
 /// Larger: the first region keeps half of a team's limit. Smaller: a user's burst waits.
 const BUSY_REQUESTS: u64 = 4;
@@ -73,7 +70,8 @@ impl LocalBucketState {
 
         let stock = self.stock.get_or_insert_default();
         let is_recent = terms.stock_ms.is_some_and(|stock_ms| now.since(self.used_at) < stock_ms);
-        stock.is_kept = is_recent && stock.yielded_at.is_none_or(|at| self.used_at.since(at) >= YIELD_MS);
+        let has_yielded = stock.yielded_at.is_some_and(|at| self.used_at.since(at) < YIELD_MS);
+        stock.is_kept = is_recent && !has_yielded && !self.local_bucket.is_used_elsewhere();
         if reservation <= terms.capacity() {
             stock.reservation = stock.reservation.max(reservation);
         }
@@ -91,15 +89,23 @@ impl LocalBucketState {
         }
     }
 
+    /// Whether the node counts a small limit alone, for its own region or as the limit's home.
+    pub(super) fn counts_alone(&self) -> bool {
+        self.has_stock() || self.local_bucket.is_home()
+    }
+
     /// The unreserved balance for the requests that may arrive before a restock does. That is two reservations, and it
     /// grows like the fluctuation of the number of parallel requests.
     pub(super) fn stock_for_arrivals(&self) -> Amount {
         let Some(stock) = self.kept_stock() else { return 0 };
-        let capacity = self.local_bucket.terms().capacity();
-        let reservations = stock.parallel_requests().saturating_mul(9).isqrt() - 1;
-        let if_cheap = stock.reservation.saturating_mul(CHEAP_RESERVATIONS).min(capacity / CHEAP_DIVISOR);
+        let terms = self.local_bucket.terms();
+        let capacity = terms.capacity();
+        let more_reservations = stock.parallel_requests().saturating_mul(9).isqrt() - 3;
+        let for_parallel = stock.reservation.saturating_mul(more_reservations).min(terms.max_parallel_stock);
+        let if_cheap =
+            stock.reservation.saturating_mul(CHEAP_RESERVATIONS).min(capacity / NEGLIGIBLE_DIVISOR);
         let max_held = stock.reservation + (capacity / SIDE_ROOM_DIVISOR).max(1);
-        let for_peak = stock.reservation.saturating_mul(reservations).max(if_cheap);
+        let for_peak = stock.reservation.saturating_mul(2).saturating_add(for_parallel).max(if_cheap);
         // The requests of a shared bucket may hold much more than one user's.
         let counted = if stock.is_busy() { stock.reservation } else { self.reserved() };
         for_peak.min(max_held.saturating_sub(counted))
@@ -110,8 +116,9 @@ impl LocalBucketState {
         let Some(stock) = self.kept_stock() else { return 0 };
         let terms = self.local_bucket.terms();
         let is_shared = stock.is_busy() && terms.unit != Unit::Requests;
-        let for_burst = if is_shared { 0 } else { burst_stock(terms.refill, terms.capacity()) };
-        self.stock_for_arrivals().max(for_burst.saturating_sub(self.reserved()))
+        let burst = burst_stock(terms.refill, (terms.capacity(), &terms.unit), stock.reservation);
+        let for_burst = if is_shared { 0 } else { burst.saturating_sub(self.reserved()) };
+        self.stock_for_arrivals().max(for_burst)
     }
 
     /// The balance below which the stock is topped up.
@@ -137,17 +144,6 @@ impl LocalBucketState {
     /// Returns true, once, when it is time to ask again.
     pub(super) fn is_stock_retry_due(&mut self, now: NodeTime) -> bool {
         self.stock.as_mut().is_some_and(|stock| stock.retry_at.take_if(|at| *at <= now).is_some())
-    }
-
-    /// The most that may wait for a small, fast limit that this node counts alone: what it serves in about a second.
-    /// `None` for any other bucket.
-    pub(super) fn max_backlog_at_home(&self) -> Option<Amount> {
-        self.kept_stock()?;
-        let terms = self.local_bucket.terms();
-        let fill_ms = terms.refill.fast_fill_ms()?;
-        let is_small = terms.is_too_small_to_divide(self.current().handle.shared.node_count());
-        let refills = (terms.capacity().saturating_mul(SECOND_MS) / fill_ms.max(SECOND_MS)).max(1);
-        is_small.then(|| if self.is_sharing() { refills } else { terms.capacity() })
     }
 
     /// What running requests hold of the current lease.

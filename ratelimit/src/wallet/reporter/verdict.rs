@@ -7,9 +7,11 @@
 use std::sync::Arc;
 
 use super::clocks::Clocks;
+use super::exact::MAX_PATIENCE_MS;
 use super::items::{ItemContext, ItemTarget};
 use super::local_bucket_state::{LocalBucketState, NextLease};
 use super::send::HEARTBEAT_MS;
+use super::wait_queue::QueueDelay;
 use crate::quota_state::command::{Item, LeaseId};
 use crate::quota_state::outcome::{LeaseState, Rejected, Verdict};
 use crate::time::NodeTime;
@@ -17,6 +19,10 @@ use crate::wallet::MIN_RETRY_MS;
 use crate::wallet::denial::{DenialQuery, Denied};
 use crate::wallet::local_bucket::CONTENDED_TTL_MS;
 use crate::wallet::shared::SharedState;
+
+/// If the rest of a bucket is held for longer than this, it is in another region, and not in a neighbour's exact lease.
+/// Larger: requests stay with a group that should be bypassed. Smaller: a slow report delays refusals.
+const REGIONAL_HOLD_MS: u64 = 100;
 
 impl LocalBucketState {
     /// Acts on the verdict in `state`, which is the leader's response to `item`.
@@ -50,6 +56,15 @@ impl LocalBucketState {
                     self.set_share_size(position, size, item.target.wanted());
                 }
             }
+            // Other exact leases hold the rest only until their spend is reported, so no denial is cached.
+            Verdict::Wait | Verdict::Held
+                if patience_ms.is_some() && self.waits_for_group(state.verdict, now) =>
+            {
+                if self.queue_delay == QueueDelay::None && !self.waiting.is_empty() {
+                    self.queue_delay = QueueDelay::Loan { since: now };
+                }
+                self.retry_at = now.plus(MIN_RETRY_MS.max(2 * round_trip_ms));
+            }
             // Other nodes hold the rest of the bucket.
             Verdict::Wait | Verdict::Held => {
                 let will_start_sharing = self.note_contention(now);
@@ -68,6 +83,12 @@ impl LocalBucketState {
             Verdict::Exhausted { until } if until <= clocks.at => self.end_window(state.lease, now),
             // With an exact lease, requests wait for a window that begins soon. The next item arrives at its start.
             Verdict::Exhausted { until } if patience_ms.is_some_and(|ms| until.since(clocks.at) <= ms) => {
+                self.retry_at = clocks.earliest(until);
+            }
+            Verdict::Exhausted { until }
+                if self.queue_delay != QueueDelay::None && until.since(clocks.at) <= MAX_PATIENCE_MS =>
+            {
+                self.queue_delay = QueueDelay::Refill;
                 self.retry_at = clocks.earliest(until);
             }
             Verdict::Exhausted { until } => {
@@ -89,6 +110,15 @@ impl LocalBucketState {
                 self.deny_all(NodeTime(u64::MAX), now);
             }
         }
+    }
+
+    /// Whether requests stay in the queue while a regional group fetches or frees what they need.
+    fn waits_for_group(&self, verdict: Verdict, now: NodeTime) -> bool {
+        let is_held_elsewhere = match self.queue_delay {
+            QueueDelay::Loan { since } => verdict == Verdict::Held && now.since(since) > REGIONAL_HOLD_MS,
+            QueueDelay::None | QueueDelay::Refill => false,
+        };
+        self.has_regional_lender() && !is_held_elsewhere
     }
 
     /// Acts on an item that the leader has rejected.

@@ -127,6 +127,7 @@ impl Reporter {
 
         // Refuse at once if a queue is full, or so overloaded that waiting is pointless.
         let short = short_portions(portions, refused.portion, now);
+        let round_trip_ms = self.round_trip_ms;
         for &portion_index in &short {
             let Portion { local_bucket, amount } = portions[portion_index];
             let Some(entry) = self.entry(local_bucket.index) else { continue };
@@ -134,7 +135,7 @@ impl Reporter {
                 let reason = RefusalReason::QueueFull { max: MAX_WAITERS };
                 return Enqueued::Ready(Err(Refused { portion: portion_index, reason }));
             }
-            if let Some(until_ms) = entry.refuse_overload(amount, now) {
+            if let Some(until_ms) = entry.refuse_overload(amount, now, round_trip_ms) {
                 let reason = RefusalReason::Exhausted { budget: local_bucket.name().budget, until_ms };
                 return Enqueued::Ready(Err(Refused { portion: portion_index, reason }));
             }

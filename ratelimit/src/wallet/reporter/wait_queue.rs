@@ -4,7 +4,20 @@
 //! therefore set aside ("kept") for the first waiter.
 
 use super::local_bucket_state::LocalBucketState;
+use crate::time::NodeTime;
 use crate::unit::Amount;
+
+/// What has delayed the requests that wait for a regional group's exact lease, since the queue was last empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum QueueDelay {
+    None,
+    /// The group had to fetch the amount. A refusal would now come late, so they also wait for refills.
+    Loan {
+        since: NodeTime,
+    },
+    /// They wait for refills, and no request joins them.
+    Refill,
+}
 
 impl LocalBucketState {
     pub(super) fn join_queue(&mut self, ticket: u64, amount: Amount) {
@@ -17,6 +30,9 @@ impl LocalBucketState {
         if let Some(amount) = self.waiting.remove(&ticket) {
             self.backlog = if self.waiting.is_empty() { 0 } else { self.backlog.saturating_sub(amount) };
             self.keep_for_first(0); // Set aside no more than the new first waiter needs.
+        }
+        if self.waiting.is_empty() {
+            self.queue_delay = QueueDelay::None;
         }
     }
 

@@ -7,6 +7,7 @@ use tollgate_ratelimit::quota_state::outcome::Verdict::{Granted, Share, Unreacha
 use tollgate_ratelimit::quota_state::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::quota_state::rows::Cursor;
 use tollgate_ratelimit::quota_state::{Behavior, OldRule};
+use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Rolling, Window};
 use tollgate_ratelimit::{Outcome, Row, RowKey};
 
@@ -35,6 +36,29 @@ pub(super) fn configure(mut sim: Harness, limit: u64, rules: Rules) -> (Harness,
 
 fn advance(sim: &Harness, node: Node) -> u64 {
     sim.global().groups()[&node.quota_state].advances().map(|(_, amount)| amount).sum()
+}
+
+#[test]
+fn a_shared_budget_of_money_starts_with_a_larger_advance_than_a_users() {
+    const USD: u64 = 1_000_000_000;
+    #[rustfmt::skip]
+    let cases = [
+        // is shared  limit in USD  advance in USD
+        (false,        10_000,       2),
+        (true,            100,       2),
+        (true,          5_000,      10),
+        (true,      1_000_000,      20),
+    ];
+    for (is_shared, limit, expected) in cases {
+        let mut sim = Harness::new(Window::Lifetime);
+        // A budget keeps its unit and its `per`, so this is a second one.
+        sim.budget.name = "money".to_owned();
+        sim.budget.unit = Unit::Cost;
+        sim.budget.per.retain(|_| !is_shared);
+        let (sim, [ap, ..]) = configure(sim, limit * USD, Rules::default());
+        let largest = sim.global().groups()[&ap.quota_state].advances().map(|(_, amount)| amount).max();
+        assert_eq!(largest, Some(expected * USD), "{is_shared}, {limit} USD");
+    }
 }
 
 #[test]

@@ -5,10 +5,11 @@ use tollgate_ratelimit::quota_state::Behavior;
 use tollgate_ratelimit::quota_state::command::{Item, Keep, Target};
 use tollgate_ratelimit::quota_state::outcome::Verdict::Granted;
 use tollgate_ratelimit::quota_state::regions::Rules;
-use tollgate_ratelimit::window::Window;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::{Rolling, Window};
 
 use super::ADVANCE;
-use super::harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, item, minutes};
+use super::harness::{GLOBAL, Harness, LIMIT, Node, REGIONS, ROLLING, bucket, item, minutes};
 use super::rules::{WITHOUT_STOCK, configure};
 
 /// More than the advance.
@@ -76,6 +77,61 @@ fn a_lost_region_strands_one_more_reservation_of_a_long_window_and_none_of_a_rat
         });
         assert!(before > 0 && now + max_loss >= before, "{window:?}: {now} instead of {before}");
     }
+}
+
+#[test]
+fn parallel_requests_add_almost_nothing_to_what_a_lost_region_strands_of_a_long_window() {
+    const SMALL: u64 = ADVANCE / 2;
+    let (mut sim, all @ [ap, eu, us]) = cluster(Window::Lifetime, Behavior::CURRENT);
+    let mut lease = sim.ask(ap, "alice", SMALL).unwrap();
+    for _ in 0..2 {
+        sim.sync(&all, 2);
+        lease = sim.send(ap, Item { need: SMALL, ..item(Target::Lease(lease.lease)) }).unwrap();
+    }
+    assert_eq!(lease.granted, 3 * SMALL, "three requests are running");
+    sim.sync(&all, 20);
+    sim.sync(&[eu, us], 60);
+
+    let direct = sim.direct[1];
+    let stranded = LIMIT - take_all(&mut sim, direct, &[eu, us]) - lease.granted;
+    assert!(stranded <= ADVANCE + SMALL + COST, "{stranded}");
+}
+
+#[test]
+fn a_large_reservation_takes_at_most_a_fifth_of_another_regions_advance() {
+    let (mut sim, all @ [ap, eu, _]) = cluster(Window::Lifetime, Behavior::CURRENT);
+    // Together with the other regions' advances, this is the whole limit.
+    let large = LIMIT - 2 * ADVANCE;
+    let mut lease = sim.ask(ap, "alice", large).unwrap();
+    sim.sync(&all, 1);
+    lease = sim.send(ap, Item { need: large, ..item(Target::Lease(lease.lease)) }).unwrap();
+    assert_eq!(lease.granted, large);
+    sim.send(ap, Item { keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
+    sim.sync(&all, 30);
+
+    assert_eq!(take_all(&mut sim, eu, &[]), ADVANCE - ADVANCE / 5);
+}
+
+#[test]
+fn a_users_rate_below_the_number_of_regions_stays_with_the_first_region_that_uses_it() {
+    let mut sim = Harness::new(Window::Rolling(Rolling { period_ms: 1_000, burst: 2 }));
+    sim.budget.unit = Unit::Requests;
+    let (mut sim, all @ [ap, ..]) = configure(sim, 2, Rules::default());
+    assert_eq!(sim.spend(ap, "alice", 1, &all), Granted);
+    sim.sync(&all, 60);
+
+    let bypasses = REGIONS.map(|region| sim.global().bypasses_groups(&bucket("alice"), region, true));
+    assert_eq!(bypasses, [false, true, true]);
+    assert_eq!(sim.spend(ap, "alice", 1, &[]), Granted);
+}
+
+#[test]
+fn the_stock_of_a_token_rate_pays_for_an_uncapped_request_after_a_capped_one() {
+    let (mut sim, all @ [ap, ..]) = cluster(ROLLING, Behavior::CURRENT);
+    let lease = sim.ask(ap, "alice", LIMIT / 8).unwrap();
+    sim.send(ap, Item { settled: COST, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
+    sim.sync(&all, 5);
+    assert_eq!(sim.ask(ap, "alice", LIMIT * 64 / 100).unwrap().verdict, Granted);
 }
 
 #[test]

@@ -41,6 +41,8 @@ const DEFAULT_TOOL_USES: u64 = 1;
 const COMPLETION_DEFAULT: u64 = 16;
 /// The provider is asked to count a prompt of uncertain size if its bound takes more than 1/N of a balance.
 const UNCERTAIN_DIVISOR: u64 = 8;
+/// An input whose bound takes at most 1/N of every balance is not worth loading a tokenizer.
+const NEGLIGIBLE_INPUT_DIVISOR: u64 = 500;
 /// The divisor for `fits` that allows all of a balance.
 pub(super) const WHOLE_BALANCE: u64 = 1;
 
@@ -252,6 +254,10 @@ impl<'a> CostEstimate<'a> {
         let Kind::Model(endpoint) = self.routed.call.kind else { return Ok(()) };
         // Counting is of no use for a full reservation or if no budget counts usage. A multipart form is not counted.
         if self.is_full || !self.counts_usage() || self.routed.call.peek.form.is_some() {
+            return Ok(());
+        }
+        // Loading the tokenizer would delay the request by more than a round trip between regions.
+        if !bound::is_tokenizer_loaded(&self.model) && self.fits(&self.bound, NEGLIGIBLE_INPUT_DIVISOR) {
             return Ok(());
         }
         self.prompt.count(self.routed, endpoint, &self.model, &self.account).await?;

@@ -35,7 +35,7 @@ use crate::call::upstream_request::InputCounter;
 use crate::quota;
 use crate::refusal::Refusal;
 use denial::Denial;
-use reserve::{OtherCandidates, covers, reserve_for};
+use reserve::{OtherCandidates, Reserving, covers, reserve_for};
 
 /// Takes one of the node's slots for in-flight requests, and reserves for the first candidate whose budgets can pay for
 /// the call. `counter` asks a provider for the size of a prompt.
@@ -62,10 +62,11 @@ pub(crate) async fn reserve(
         (candidate.is_context_fallback && !needs_fallback) || !call.kind.is_served_by(candidate)
     };
     let mut skipped: Tried = plan.rule.candidates.iter().map(is_skipped).collect();
+    let mut reserving = Reserving { routed, counter, prepaid: &mut admission.prepaid };
     // A pinned call can use only that candidate.
     let (candidate, active) = match plan.pinned {
         Some(candidate) => {
-            match Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await {
+            match Box::pin(reserve_for(&mut reserving, candidate, OtherCandidates::None)).await {
                 Ok(active) => (candidate, active),
                 Err(denial) => {
                     denial.record(gateway);
@@ -73,7 +74,7 @@ pub(crate) async fn reserve(
                 }
             }
         }
-        None => reserve_any(routed, &mut skipped, counter, context).await?,
+        None => reserve_any(&mut reserving, &mut skipped, context).await?,
     };
     // From here on, `skipped` has the candidates that failover must avoid. The chosen one is not among them.
     skipped[candidate] = false;
@@ -93,7 +94,8 @@ pub(crate) async fn switch_candidate(
     counter: InputCounter,
 ) -> Result<(), Refusal> {
     if !admission.keep_for(candidate) {
-        let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await;
+        let mut reserving = Reserving { routed, counter, prepaid: &mut admission.prepaid };
+        let active = Box::pin(reserve_for(&mut reserving, candidate, OtherCandidates::None)).await;
         admission.active = Some(active.map_err(|denial| denial.refusal)?);
     }
     Ok(())
@@ -120,12 +122,11 @@ pub(crate) async fn add_to_job(
 /// Tries the candidates in order of preference, as long as the budgets that refuse allow a fallback. Returns the index
 /// of the first that is paid for, with its reservation.
 async fn reserve_any(
-    routed: Routed<'_>,
+    reserving: &mut Reserving<'_>,
     skipped: &mut Tried,
-    counter: InputCounter,
     context: &mut RequestContext,
 ) -> Result<(usize, Box<ActiveReservation>), Refusal> {
-    let Routed { gateway, plan, call } = routed;
+    let routed @ Routed { gateway, plan, call } = reserving.routed;
     let mut first_denial: Option<(usize, Denial)> = None;
     while let Some(candidate) = choice::choose(gateway, plan, call, skipped) {
         skipped[candidate] = true;
@@ -134,10 +135,7 @@ async fn reserve_any(
         } else {
             OtherCandidates::Available
         };
-        match reserve_for(routed, candidate, others, counter)
-            .await
-            .inspect_err(|denial| denial.record(gateway))
-        {
+        match reserve_for(reserving, candidate, others).await.inspect_err(|denial| denial.record(gateway)) {
             Ok(active) => return Ok((candidate, active)),
             Err(denial) if matches!(denial.refusal, Refusal::Draining) => return Err(denial.refusal),
             Err(denial) if denial.on_exhausted == OnExhausted::Refuse => {
@@ -165,7 +163,7 @@ async fn reserve_any(
         return Err(denial.refusal);
     }
     // No other candidate is available, so wait for other requests to release the first candidate's budget.
-    let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter))
+    let active = Box::pin(reserve_for(reserving, candidate, OtherCandidates::None))
         .await
         .map_err(|denial| denial.refusal)?;
     // The first candidate serves after all, so the failovers that were recorded above did not happen.

@@ -1,10 +1,12 @@
 //! Acquires the reservation for one candidate. `attempts` decides each step, and the loop here carries it out.
 
 mod attempts;
+mod homes;
 mod once;
 
 use std::time::{Duration, Instant};
 
+use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::wallet::RefillWaiter;
 
 pub(crate) use self::attempts::OtherCandidates;
@@ -19,8 +21,8 @@ use crate::billing::account::account;
 use crate::billing::active::ActiveReservation;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::InputCounter;
-use crate::quota::RequestBucket;
 use crate::quota::wait::Wait;
+use crate::quota::{RequestBucket, small_limits};
 use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 
@@ -29,18 +31,30 @@ const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
 /// The input has been counted, and the cluster has not refused any length yet.
 const ANY_LENGTH: Stage = Stage::Counted { max_length: u64::MAX };
 
+/// What all of a request's reservations share, at whichever candidate.
+pub(crate) struct Reserving<'a> {
+    pub(crate) routed: Routed<'a>,
+    /// Asks a provider for the size of a prompt.
+    pub(crate) counter: InputCounter,
+    /// The request limits that have counted the request already.
+    pub(crate) prepaid: &'a mut Vec<BucketName>,
+}
+
 /// Reserves the request's cost at one candidate.
 pub(crate) async fn reserve_for(
-    routed: Routed<'_>,
+    reserving: &mut Reserving<'_>,
     candidate: usize,
     others: OtherCandidates,
-    counter: InputCounter,
 ) -> Result<Box<ActiveReservation>, Denial> {
+    let Reserving { routed, counter, .. } = *reserving;
     let gateway = routed.gateway;
     let estimate = estimate(routed, candidate).await?;
+    small_limits::record_demand(&gateway.member, &estimate.account.buckets);
     let attempts =
         Attempts::new(others, Instant::now(), gateway.admission_wait(), gateway.limits.contention_wait);
-    let mut pending = PendingReservation { routed, estimate, attempts, refill_waiter: None };
+    let prepaid = &mut *reserving.prepaid;
+    let mut pending =
+        PendingReservation { routed, estimate, attempts, refill_waiter: None, prepaid, asks_homes: true };
     let mut long_wait_permit;
 
     let max_cost = pending.estimate.decide(Stage::UpperBound).first().copied();
@@ -131,6 +145,9 @@ struct PendingReservation<'a> {
     estimate: CostEstimate<'a>,
     attempts: Attempts,
     refill_waiter: Option<RefillWaiter>,
+    prepaid: &'a mut Vec<BucketName>,
+    /// False once a small limit's home has failed to answer.
+    asks_homes: bool,
 }
 
 impl PendingReservation<'_> {

@@ -14,9 +14,10 @@ use crate::quota_state::limits::{MAX_BUCKETS, MAX_ITEMS};
 use crate::quota_state::outcome::LeaseNotification;
 use crate::quota_state::regions::messages::StockRequest;
 use crate::quota_state::{PREFETCH_DIVISOR, QuotaState};
-use crate::stock::{MAX_STOCKS, burst_stock, stock_ms};
+use crate::stock::{MAX_STOCKS, burst_stock, max_parallel_stock, stock_ms};
 use crate::time::Timestamp;
 use crate::unit::Amount;
+use crate::window::Refill;
 
 /// An advance of this many reservations needs no stock.
 /// Larger: more users who have left keep a bucket open. Smaller: parallel requests wait for another region.
@@ -171,7 +172,8 @@ impl QuotaState {
         }
     }
 
-    /// Whether the group keeps the spend of a fast bucket until it has refilled it. Reporting it would shrink the stock.
+    /// Whether the group keeps the spend of a fast bucket until it has refilled it. Reporting it would shrink the
+    /// stock.
     pub(super) fn refills_stock(&self, bucket: BucketIndex) -> bool {
         // Spend beyond the lease is not the group's to refill.
         self.kept_stock(bucket).is_some() && self.refills_itself(bucket) && self.accounts.free(bucket) >= 0
@@ -182,11 +184,12 @@ impl QuotaState {
     pub(super) fn stock_size(&self, bucket: BucketIndex) -> Amount {
         let Some(stock) = self.kept_stock(bucket) else { return 0 };
         let is_shared = self.now < stock.paused_until.plus(SHARED_MS);
-        let capacity = base_capacity(self.accounts.rule_of(bucket));
-        let burst = if is_shared { 0 } else { burst_stock(self.accounts.refill_of(bucket), capacity) };
-        let for_burst = burst.saturating_sub(self.accounts[bucket].outstanding());
+        let rule = self.accounts.rule_of(bucket);
+        let burst = burst_stock(Refill::of(rule), (base_capacity(rule), &rule.unit), stock.reservation);
+        let for_burst = if is_shared { 0 } else { burst.saturating_sub(self.accounts[bucket].outstanding()) };
         let parallel = self.accounts[bucket].outstanding().saturating_sub(stock.reservation);
-        let for_arrivals = parallel.saturating_mul(2).min(stock.reservation.saturating_mul(MAX_ARRIVALS));
+        let max_for_arrivals = stock.reservation.saturating_mul(MAX_ARRIVALS).min(max_parallel_stock(rule));
+        let for_arrivals = parallel.saturating_mul(2).min(max_for_arrivals);
         let level = self.restock_level(bucket).saturating_add(stock.reservation).saturating_add(for_arrivals);
         level.max(for_burst)
     }

@@ -1,10 +1,10 @@
 //! Tracks the buckets that are exempt from advances. Since data format 7.
 //!
 //! An *override* gives one bucket another limit than its budget has. Advances are sized for the budget's limit, so
-//! together they could exceed a lower override. Such a bucket is therefore exempt from the budget's advance, and has one
-//! from `override_advances` instead. A new exemption works like a smaller advance (see `regions`): the advance stays
-//! withheld from other holders until the group has confirmed it. When an exemption ends, the advance is withheld again
-//! before the group is told.
+//! together they could exceed a lower override. Such a bucket is therefore exempt from the budget's advance, and has
+//! one from `override_advances` instead. A new exemption works like a smaller advance (see `regions`): the advance
+//! stays withheld from other holders until the group has confirmed it. When an exemption ends, the advance is withheld
+//! again before the group is told.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -109,7 +109,8 @@ impl QuotaState {
         }
     }
 
-    /// Gives each region that uses a fast bucket an equal part, until their demand decides. The recall pauses the stocks.
+    /// Gives each region that uses a fast bucket an equal part, until their demand decides. The recall pauses the
+    /// stocks.
     fn divide_fast_bucket(&mut self, requester: LeaseIndex, missing: Amount) {
         let bucket = self.accounts[requester].bucket;
         let even = base_capacity(self.accounts.rule_of(bucket)) / (self.region_count() as u64).max(1);

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
+use tollgate_cluster::wallet::Reservation;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
+use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{RefillBalance, RefillWait, RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
 use super::PendingReservation;
+use super::homes::NotReserved;
 use crate::billing::active::ActiveReservation;
-use crate::quota::{self, Remaining, RequestBucket};
+use crate::quota::{self, Remaining, RequestBucket, small_limits};
 use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
@@ -41,23 +44,25 @@ impl PendingReservation<'_> {
         loop {
             let amounts = self.estimate.amounts(size.length)?;
             let intent = self.estimate.intent(size.length);
-            let buckets = &self.estimate.account.buckets;
             let timeout = until.min(self.attempts.final_deadline()).saturating_duration_since(Instant::now());
-            let requested = (buckets.local_buckets(), &amounts[..]);
-            let reserved = match self.queue_ahead(&amounts) {
-                Some(refused) => Err(refused),
-                None => buckets.wallet().reserve(requested, &intent, timeout).await,
-            };
-            let Refused { portion: index, reason } = match reserved {
+            let Refused { portion: index, reason } = match self.reserve_all(&amounts, &intent, timeout).await
+            {
                 Ok(reservation) => {
+                    let buckets = self.estimate.account.reported_buckets();
                     revocation::check(self.routed, buckets, buckets.wallet()).await?;
                     return Ok(Reserved::Yes(Box::new(self.estimate.activate(reservation, size))));
                 }
-                Err(refused) => refused,
+                Err(NotReserved::Refused(refused)) => refused,
+                Err(NotReserved::HomeFailed) => {
+                    self.asks_homes = false;
+                    self.estimate.reload_account()?;
+                    until = Instant::now() + self.routed.gateway.admission_wait();
+                    continue;
+                }
             };
             if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {
                 // The budget was recreated with a new ID.
-                quota::invalidate(&buckets[index].budget);
+                quota::invalidate(&self.estimate.account.buckets[index].budget);
                 self.estimate.reload_account()?;
                 refreshed = true;
             } else if !refreshed && quota::has_switched(&self.routed.gateway.member, &self.estimate.account) {
@@ -72,6 +77,25 @@ impl PendingReservation<'_> {
                 return Ok(self.refuse(Refused { portion: index, reason }, size, &amounts));
             }
         }
+    }
+
+    /// Reserves from every budget, or from none.
+    async fn reserve_all(
+        &mut self,
+        amounts: &[Amount],
+        intent: &Intent,
+        timeout: Duration,
+    ) -> Result<Reservation, NotReserved> {
+        if let Some(refused) = self.queue_ahead(amounts) {
+            return Err(NotReserved::Refused(refused));
+        }
+        let buckets = &self.estimate.account.buckets;
+        let homes = small_limits::homes(&self.routed.gateway.member, buckets);
+        if self.asks_homes && !homes.is_empty() {
+            return Box::pin(self.reserve_with_homes(homes, (amounts, intent), timeout)).await;
+        }
+        let reserved = buckets.wallet().reserve((buckets.local_buckets(), amounts), intent, timeout).await;
+        reserved.map_err(NotReserved::Refused)
     }
 
     fn refuse(&mut self, refused: Refused, size: ReservationSize, amounts: &[Amount]) -> Reserved {

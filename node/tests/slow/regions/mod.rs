@@ -1,7 +1,8 @@
 //! Regional quotas on real nodes. The first node is in another region and is the cluster's only voter, so stopping it
 //! isolates the region under test.
 
-use std::cell::Cell;
+mod small_limits;
+
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -276,67 +277,6 @@ async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
     assert_refused(&cluster, 2, "alice", 503).await;
     cluster.restart(0).await;
     assert_eq!(node(&cluster, 0).ledger_row("sim", 1 + ADVANCE).await["requests"], 1 + ADVANCE);
-}
-
-/// Starts a leader in `eu` and a group in `us`, with a limit on each user's requests. `terms` are its size and window.
-async fn start_with_rate_limit(terms: &str) -> (MockProvider, Cluster) {
-    let spec = format!("{{unit: requests, per: ['header:x-user'], {terms}}}");
-    let limit = format!("---\nkind: Budget\nmetadata: {{name: rate}}\nspec: {spec}\n");
-    let mock_provider = MockProvider::start(&[]).await;
-    let routes = route("all", "", &rule("sim", "{name: openai}", ""));
-    let manifest = [GATEWAY, &openai("openai", &mock_provider.address()), &routes, &limit].concat();
-    let cluster = Cluster::in_regions(&["eu", "us", "us", "us"], &manifest).await;
-    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
-    (mock_provider, cluster)
-}
-
-/// Sends alice's requests to these nodes until they bypass the group. Returns how many were served.
-async fn send_until_bypassed(cluster: &Cluster, indexes: [usize; 6]) -> u64 {
-    // Each client has its own pace, so that requests arrive while others are waiting.
-    let request = chat("alice");
-    let is_bypassed = Cell::new(false);
-    let clients = indexes.map(async |index| {
-        let mut served = 0;
-        while !is_bypassed.get() {
-            served += u64::from(node(cluster, index).send(&request).await.status == 200);
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        served
-    });
-    let bypass = until("both of a node's wallets to know the bucket", async || {
-        let status = node(cluster, 1).admin_json("/v1/status").await;
-        (status["cluster"]["wallet"]["buckets"] == 2).then(|| is_bypassed.set(true))
-    });
-    let (served, ()) = tokio::join!(join_all(clients), bypass);
-    served.iter().sum()
-}
-
-#[tokio::test]
-async fn a_small_rate_limit_bypasses_the_group_for_a_user_who_is_busy_in_two_regions() {
-    let (_mock_provider, mut cluster) = start_with_rate_limit("limit: 3, window: {rolling: 1s}").await;
-    let served = send_until_bypassed(&cluster, [0, 1, 2, 3, 0, 1]).await;
-
-    // The group cannot refill what it reports before it notices the partition.
-    cluster.kill(0);
-    wait_for_partition(&cluster, 1, "no majority").await;
-    spend(&cluster, &[1, 2, 3], "bob", 3).await;
-    cluster.restart(0).await;
-    assert_eq!(node(&cluster, 0).ledger_row("sim", served + 3).await["requests"], served + 3);
-}
-
-#[tokio::test]
-async fn a_limit_per_second_bypasses_a_group_that_has_more_busy_nodes_than_it_has_requests() {
-    let (_mock_provider, cluster) = start_with_rate_limit("limit: 2, window: {every: second}").await;
-    let mut served = send_until_bypassed(&cluster, [1, 2, 3, 1, 2, 3]).await;
-
-    for index in [1, 2, 3] {
-        until("the node to serve a request", async || {
-            (node(&cluster, index).send(&chat("alice")).await.status == 200).then_some(())
-        })
-        .await;
-        served += 1;
-    }
-    assert_eq!(node(&cluster, 0).ledger_row("sim", served).await["requests"], served);
 }
 
 /// A leader that cannot write its log still gossips, like one behind a firewall that blocks only TCP.
