@@ -303,6 +303,20 @@ fn a_small_limit_per_second_stays_with_the_only_group_that_uses_it() {
 }
 
 #[test]
+fn a_light_user_of_one_node_does_not_wait_for_the_next_second() {
+    for interval_ms in [600, 1_020] {
+        let traffic = Traffic { regions: vec![], interval_us: 1_000_000, is_random: false, duration_ms: 200 };
+        let bursts =
+            (0..40).map(|n| Burst { at_ms: 6_000 + n * interval_ms, node: 4, requests: 1 }).collect();
+        let plan = Plan { length_ms: 50_000, traffic, bursts, ..Plan::healthy(Kind::EverySecond, 5) };
+        let outcome = run(&plan, Version::Current).expect("no property is violated");
+
+        let longest_wait_ms = outcome.admitted.iter().skip(3).map(|admission| admission.wait_ms).max();
+        assert!(outcome.refused.is_empty() && longest_wait_ms < Some(plan.latency_ms), "{outcome:?}");
+    }
+}
+
+#[test]
 fn a_caller_who_exceeds_a_small_limit_in_one_region_is_refused_at_once() {
     for nodes in 1..=3 {
         let traffic = Traffic { regions: vec![1], interval_us: 66_000, is_random: true, duration_ms: 1_000 };

@@ -12,7 +12,7 @@ use super::share_size::ShareSizer;
 use super::tracked::{Role, TrackedLease};
 use crate::time::NodeTime;
 use crate::unit::Amount;
-use crate::window::{self, Refill};
+use crate::window::{self, Refill, SECOND_MS};
 
 /// A second wait within this time starts sharing, and this long without a request ends it.
 /// Larger: rare callers hold shares. Smaller: steady ones keep waiting for leases.
@@ -29,6 +29,8 @@ pub(super) struct Waits {
     steady_until: NodeTime,
     /// Sharing does not start before this time.
     paused_until: NodeTime,
+    /// Until this time a regional group's stock counts as too small.
+    short_until: NodeTime,
 }
 
 /// The state of a local bucket that uses shares.
@@ -62,6 +64,9 @@ impl LocalBucketState {
 
     /// Records that a request has begun to wait. A second wait soon after the first makes sharing due.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
+        if self.is_served_from_stock(now) {
+            return;
+        }
         // If shares are scarce, the waits must be close enough together to keep one in use.
         let busy_ms = match self.local_bucket.terms().refill.fast_fill_ms() {
             Some(fill_ms) if self.are_shares_scarce() => max_request_interval_ms(fill_ms).min(BUSY_MS),
@@ -76,10 +81,26 @@ impl LocalBucketState {
     /// Records that other nodes hold the rest of the bucket. With one-second windows, that makes sharing due at once.
     /// Returns whether sharing will start, in which case the lease request need not be retried.
     pub(super) fn note_contention(&mut self, now: NodeTime) -> bool {
-        if self.local_bucket.refill() == Refill::EverySecond {
+        // A group fetches its first stock within a second. If it has to fetch more after that, the stock is too small.
+        if self.first_used_at.is_some_and(|first| now.since(first) >= SECOND_MS) {
+            self.note_shortage(now);
+        }
+        if self.local_bucket.refill() == Refill::EverySecond && !self.is_served_from_stock(now) {
             self.waits.steady_until = now.plus(BUSY_MS);
         }
         !self.is_sharing() && matches!(self.policy_under(self.load(now)), Policy::Shared(_))
+    }
+
+    /// Whether a regional group grants this small limit from its stock, at once. Waits then call for no share.
+    fn is_served_from_stock(&self, now: NodeTime) -> bool {
+        let node_count = self.current().handle.shared.node_count();
+        let is_small = self.local_bucket.terms().is_too_small_to_divide(node_count);
+        is_small && self.has_regional_lender() && now >= self.waits.short_until
+    }
+
+    /// Records that the lender has had too little for a request.
+    pub(super) const fn note_shortage(&mut self, now: NodeTime) {
+        self.waits.short_until = now.plus(PAUSE_MS);
     }
 
     fn load(&self, now: NodeTime) -> Load {
@@ -140,7 +161,7 @@ impl LocalBucketState {
         }
         self.policy = self.policy_under(Load::Light);
         self.share_state = None;
-        self.waits = Waits { paused_until, ..Waits::default() };
+        self.waits = Waits { paused_until, short_until: self.waits.short_until, ..Waits::default() };
         for tracked in &mut self.leases {
             if tracked.role == Role::Next && tracked.is_share() {
                 tracked.role = Role::Ended;

@@ -38,6 +38,10 @@ impl LocalBucketState {
         // A denial expires with the next heartbeat, in case the notification that ends it is lost.
         let heartbeat_at = now.plus(HEARTBEAT_MS);
         let patience_ms = context.request.and_then(|request| request.patience_ms);
+        let is_exhausted = matches!(state.verdict, Verdict::Exhausted { until } if until > clocks.at);
+        if is_exhausted || state.verdict == Verdict::Held {
+            self.note_shortage(now);
+        }
         match state.verdict {
             Verdict::Granted if patience_ms.is_some() => {
                 // The grant is not counted yet, so its spend must reach the reporter at once.

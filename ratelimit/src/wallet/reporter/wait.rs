@@ -270,11 +270,29 @@ impl Reporter {
             let last_try = waiter.map(|waiter| {
                 waiter.try_reserve(self, ticket, now).map_err(|refused| waiter.timeout_refusal(self, refused))
             });
+            if let Some(Err(refused)) = &last_try {
+                self.record_timeout(ticket, refused.portion);
+            }
             self.remove_waiter(ticket);
             self.deadlines.remove(&(deadline, ticket)); // In case there was no waiter to remove.
             if let Some(result) = last_try {
                 results.push(WaitResult { ticket: Ticket(ticket), result });
             }
+        }
+    }
+
+    /// Keeps a request that has timed out in the demand of a home, which would otherwise never see its overload.
+    fn record_timeout(&mut self, ticket: u64, portion: usize) {
+        let Some((local_bucket, amount)) =
+            self.waiters.get(&ticket).and_then(|one| one.portions.get(portion))
+        else {
+            return;
+        };
+        let (index, amount) = (local_bucket.index, *amount);
+        if local_bucket.is_home()
+            && let Some(state) = self.entry(index).and_then(|entry| entry.share_state.as_mut())
+        {
+            state.sizer.add_past_demand(amount);
         }
     }
 

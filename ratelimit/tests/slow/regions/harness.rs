@@ -56,11 +56,15 @@ fn node_regions() -> BTreeMap<NodeId, String> {
 
 impl Harness {
     pub(crate) fn new(window: Window) -> Self {
+        Self::with_unit(window, Unit::TotalTokens)
+    }
+
+    pub(crate) fn with_unit(window: Window, unit: Unit) -> Self {
         let budget = Budget {
             name: "b".to_owned(),
             covers: BudgetSelector::default(),
             per: vec![Dimension::User],
-            unit: Unit::TotalTokens,
+            unit,
             limit: LIMIT,
             window,
             enforcement: Enforcement::Strict,

@@ -3,7 +3,7 @@
 use tollgate_ratelimit::Outcome;
 use tollgate_ratelimit::quota_state::Behavior;
 use tollgate_ratelimit::quota_state::command::{Item, Keep, Target};
-use tollgate_ratelimit::quota_state::outcome::Verdict::Granted;
+use tollgate_ratelimit::quota_state::outcome::Verdict::{Exhausted, Granted, Wait};
 use tollgate_ratelimit::quota_state::regions::Rules;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Rolling, Window};
@@ -114,8 +114,7 @@ fn a_large_reservation_takes_at_most_a_fifth_of_another_regions_advance() {
 
 #[test]
 fn a_users_rate_below_the_number_of_regions_stays_with_the_first_region_that_uses_it() {
-    let mut sim = Harness::new(Window::Rolling(Rolling { period_ms: 1_000, burst: 2 }));
-    sim.budget.unit = Unit::Requests;
+    let sim = Harness::with_unit(Window::Rolling(Rolling { period_ms: 1_000, burst: 2 }), Unit::Requests);
     let (mut sim, all @ [ap, ..]) = configure(sim, 2, Rules::default());
     assert_eq!(sim.spend(ap, "alice", 1, &all), Granted);
     sim.sync(&all, 60);
@@ -132,6 +131,22 @@ fn the_stock_of_a_token_rate_pays_for_an_uncapped_request_after_a_capped_one() {
     sim.send(ap, Item { settled: COST, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
     sim.sync(&all, 5);
     assert_eq!(sim.ask(ap, "alice", LIMIT * 64 / 100).unwrap().verdict, Granted);
+}
+
+#[test]
+fn a_group_keeps_the_retry_time_that_it_has_named() {
+    let sim = Harness::with_unit(Window::Rolling(Rolling { period_ms: 120_000, burst: 6 }), Unit::Requests);
+    let (mut sim, all @ [ap, ..]) = configure(sim, 6, Rules::default());
+    assert_eq!(sim.spend(ap, "alice", 6, &all), Granted);
+    sim.sync(&all, 2);
+    let named = sim.spend(ap, "alice", 1, &[]);
+    let Exhausted { until } = named else { panic!("{named:?}") };
+
+    sim.sync(&all, 3);
+    assert_eq!(sim.spend(ap, "alice", 1, &[]), named);
+    sim.sync(&all, until.since(sim.now).div_ceil(1_000));
+    let retry = sim.spend(ap, "alice", 1, &[]);
+    assert!(matches!(retry, Granted | Wait), "{retry:?}");
 }
 
 #[test]

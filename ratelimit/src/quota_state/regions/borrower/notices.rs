@@ -249,6 +249,9 @@ impl QuotaState {
         borrowed.availability = Some((now, availability));
         if granted > 0 {
             borrowed.recalled = None;
+            if let Some(stock) = self.stock_mut(bucket) {
+                stock.refill_due = None;
+            }
         }
         self.accounts.add_supply(bucket, granted.saturating_add(covered));
 

@@ -28,6 +28,10 @@ const ASK_AFTER_CROWDED_MS: u64 = 200;
 /// Larger: parallel requests take the other regions' advances. Smaller: a request that keeps asking is never served.
 const CROWDING_GAP_MS: u64 = 1_000;
 
+/// The time that spend takes to reach the global quota state, and its refill to come back.
+/// Larger: clients retry later than they could. Smaller: their first retry is refused.
+const REFILL_TRANSIT_MS: u64 = 1_000;
+
 /// A series of denials because the region's own requests hold a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Crowding {
@@ -70,7 +74,7 @@ impl QuotaState {
         }
 
         if let Some(verdict) = self.final_denial(bucket, request, local) {
-            return Decision::Deny(verdict);
+            return Decision::Deny(self.with_steady_retry_time(bucket, verdict));
         }
         let verdict = if self.borrower_mut().is_partitioned(now) {
             // The group is cut off. The request can wait only if its own nodes hold enough, or it will refill enough.
@@ -92,6 +96,20 @@ impl QuotaState {
         // both the group asks for more at once and recalls its nodes' leases.
         self.mark_urgent(bucket);
         if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
+    }
+
+    /// Makes the retry time of a slow rolling limit on requests count down. The group does not know how far the next
+    /// request has been refilled, so each denial would name a whole interval again.
+    fn with_steady_retry_time(&mut self, bucket: BucketIndex, verdict: Verdict) -> Verdict {
+        let Verdict::Exhausted { until } = verdict else { return verdict };
+        let now = self.now;
+        let is_refilled_globally =
+            self.accounts.is_rolling(bucket) && !self.accounts.refill_of(bucket).is_fast_rolling();
+        let applies = is_refilled_globally && self.accounts.rule_of(bucket).unit == Unit::Requests;
+        let Some(stock) = self.stock_mut(bucket).filter(|_| applies) else { return verdict };
+        let due = stock.refill_due.filter(|due| now < *due).unwrap_or(until.plus(REFILL_TRANSIT_MS));
+        stock.refill_due = Some(due);
+        Verdict::Exhausted { until: due }
     }
 
     /// How long requests have been denied because the region's own leases hold most of the bucket. `None` if that is

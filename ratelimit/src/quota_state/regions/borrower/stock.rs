@@ -70,6 +70,8 @@ pub(super) struct Stock {
     pause_ms: u64,
     pub(super) crowding: Option<Crowding>,
     pub(super) ceiling: Ceiling,
+    /// When the group has told nodes to expect the next request of an exhausted rolling limit. A loan clears it.
+    pub(super) refill_due: Option<Timestamp>,
 }
 
 impl QuotaState {
