@@ -12,7 +12,6 @@
 //!  wallet ──▶ transport ──▶ raft          reports this node's spending to the leader
 //!  consensus                              one Raft group on this node: its log, replica and handlers
 //!  regional                               a second Raft group in a large region, which grants leases there
-//!  homes ──▶ gossip, wallet               lets one node count a small rate limit for the others
 //!  backup                                 encrypted copies of the state, and new clusters that start from one
 //! ```
 //!
@@ -30,7 +29,6 @@ mod duplicate;
 pub mod engine;
 pub mod formats;
 pub mod gossip;
-pub mod homes;
 pub mod identity;
 pub mod keyring;
 pub mod member;

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::credentials;
 use super::fail_open::FailOpen;
+use super::homes::CountService;
 use super::join_hooks::join_hooks;
 use super::peer_query::PeerQuery;
 use super::salvage;
@@ -18,7 +19,6 @@ use super::settings::{MissingAdvertiseAddress, Settings};
 use crate::backup::prepare_first_start;
 use crate::consensus::{Consensus, ConsensusError};
 use crate::gossip::tunnels::Tunnels;
-use crate::homes::CountService;
 use crate::identity::directory::{Directory, DirectoryError};
 use crate::identity::node_identity::{NodeIdentity, OpenedDirectory};
 use crate::identity::{Admitted, JoiningNode};

@@ -23,9 +23,9 @@ use tollgate_runtime::ticks::next_tick;
 
 use super::Node;
 use super::fail_open::FailOpen;
+use super::homes::Homes;
 use super::refusals::{RecentRefusals, Refusing, RequestTotals};
 use crate::formats;
-use crate::homes::Homes;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
 use crate::wallet::{ConfigAge, NodeWallet, NodeWalletStats};

@@ -3,8 +3,8 @@
 
 use smallvec::SmallVec;
 use tollgate_cluster::formats;
-use tollgate_cluster::homes::Home;
 use tollgate_cluster::member::Member;
+use tollgate_cluster::run::homes::Home;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_ratelimit::home::{Lender, check_contention};
 use tollgate_ratelimit::window::Refill;

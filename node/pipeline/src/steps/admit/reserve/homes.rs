@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tollgate_cluster::homes::CountResponse;
+use tollgate_cluster::run::homes::CountResponse;
 use tollgate_cluster::wallet::Reservation;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::Amount;
