@@ -98,7 +98,8 @@ impl LocalBucket {
         let overloaded_until = &self.refill_queue.overloaded_until;
         let is_overloaded = now.0 < overloaded_until.load(Ordering::Relaxed);
         if is_overloaded || (missing > 0 && !can_be_first) {
-            if budget.unit == Unit::Requests {
+            // A region's only node keeps its queue, which spares new requests the round trip to the leader.
+            if budget.unit == Unit::Requests && !handle.shared.keeps_stock() {
                 overloaded_until.store(now.plus(wait_ms.min(OVERLOAD_MS)).0, Ordering::Relaxed);
             }
             return RefillWait::Refused { retry_ms: rate.ms_for(missing.max(1)) };

@@ -89,13 +89,15 @@ fn requests_move_up_as_earlier_ones_leave() {
 fn nobody_waits_for_a_limit_on_requests_while_refusals_continue() {
     #[rustfmt::skip]
     let cases = [
-        // unit             after_ms  waits  why
-        (Unit::Requests,       1_000, false),
-        (Unit::Requests,       2_000, true),  // the overload was only a burst
-        (Unit::TotalTokens,    1_000, true),  // small requests would starve a large one
+        // unit             alone  after_ms  waits  why
+        (Unit::Requests,    false,    1_000, false),
+        (Unit::Requests,    false,    2_000, true),  // the overload was only a burst
+        (Unit::Requests,    true,     1_000, true),  // no neighbour takes the refills
+        (Unit::TotalTokens, false,    1_000, true),  // small requests would starve a large one
     ];
-    for (unit, after_ms, waits) in cases {
+    for (unit, is_alone, after_ms, waits) in cases {
         let bucket @ (budget, local_bucket) = &contended(unit, 60, 1);
+        local_bucket.current.load().shared.set_keeps_stock(is_alone);
         drop(fill(bucket, 1, 0));
         let now = NOW.plus(after_ms);
         local_bucket.deny(DenialQuery { amount: 1, need: 1 }, Denied::Contended, now.plus(250), now);

@@ -17,7 +17,7 @@ const YIELD_MS: u64 = 60_000;
 const PEAK_MS: u64 = 60_000;
 /// Beside its largest reservation, a node holds at most the bucket's capacity divided by this for further requests.
 /// Larger: parallel requests wait. Smaller: a lost machine leaves little of a small budget.
-const SIDE_ROOM_DIVISOR: u64 = 4;
+const SIDE_ROOM_DIVISOR: u64 = 3;
 /// A stock has this many reservations, as far as they are a negligible part of the bucket.
 /// Larger: a lost machine takes more with it. Smaller: the first requests to a shared budget wait.
 const CHEAP_RESERVATIONS: u64 = 8;
