@@ -187,7 +187,7 @@ async fn a_saturated_pool_serves_its_objectives_in_order() {
             enqueue(&gateway, TestRequest::chat("m").with("user", user).header(header.0, header.1)).await,
         );
     }
-    server.set_queue_length(4); // Room for one.
+    server.report_once(4); // Room for one.
     for sent in waiting {
         sent.await.unwrap().expect(200);
     }

@@ -22,9 +22,16 @@ pub(crate) struct Server {
     serving: JoinHandle<()>,
 }
 
+#[derive(Clone, Copy)]
+enum LastReport {
+    Due(u32),
+    Sent,
+}
+
 #[derive(Default)]
 struct ServerState {
     waiting: Mutex<u32>,
+    last_report: Mutex<Option<LastReport>>,
     scrapes: Mutex<u32>,
     chats: Mutex<Vec<(HeaderMap, Value)>>,
 }
@@ -53,6 +60,12 @@ impl Server {
     /// Sets the queue length that the server reports.
     pub(crate) fn set_queue_length(&self, waiting: u32) {
         *self.state.waiting.lock() = waiting;
+    }
+
+    /// Reports this queue length once, and then nothing. A later report would have to count the requests that are on
+    /// their way to the server, or else it would promise their room a second time.
+    pub(crate) fn report_once(&self, waiting: u32) {
+        *self.state.last_report.lock() = Some(LastReport::Due(waiting));
     }
 
     /// How often its metrics were read.
@@ -85,7 +98,12 @@ async fn respond(
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() == Method::GET {
         *state.scrapes.lock() += 1;
-        let waiting = *state.waiting.lock();
+        let mut last_report = state.last_report.lock();
+        let waiting = match last_report.as_mut().map(|report| std::mem::replace(report, LastReport::Sent)) {
+            None => *state.waiting.lock(),
+            Some(LastReport::Due(waiting)) => waiting,
+            Some(LastReport::Sent) => return Ok(Response::builder().status(503).body(Full::default()).unwrap()),
+        };
         let text = format!("vllm:num_requests_waiting{{model_name=\"m\"}} {waiting}\n");
         return Ok(Response::new(Full::from(text)));
     }

@@ -281,6 +281,17 @@ mod tests {
     }
 
     #[test]
+    fn an_admitted_request_takes_room_once_before_and_after_it_is_sent() {
+        let pool = Arc::<Pool>::default();
+        let pooled = pooled(&["a"], &pool);
+        pooled.loads[0].record_scrape(ServerMetrics { waiting: 3.0, ..ServerMetrics::default() });
+        let gauge = pooled.gauge();
+        assert_eq!([0, 1, 2, 3].map(|admitted| gauge.headroom(admitted)), [2, 1, 0, 0].map(Some));
+        let _sent = pooled.track_request(0);
+        assert_eq!([1, 2].map(|admitted| gauge.headroom(admitted)), [1, 0].map(Some));
+    }
+
+    #[test]
     fn load_state_survives_an_endpoint_change() {
         let pool = Arc::<Pool>::default();
         let first = pooled(&["a", "b"], &pool);

@@ -21,11 +21,17 @@ pub struct PoolGauge(pub(super) Arc<Pool>);
 impl PoolGauge {
     /// How many more requests the pool can take. `None` if no endpoint has recent metrics. Calling this keeps the
     /// scraper running.
-    pub fn headroom(&self) -> Option<u64> {
+    ///
+    /// `admitted` is the number of requests that the caller has let through, and that have not ended. Those that are not
+    /// at an endpoint yet already take room.
+    pub fn headroom(&self, admitted: u64) -> Option<u64> {
         let Self(pool) = self;
         pool.requests.fetch_add(1, Ordering::Relaxed);
         let loads = pool.loads.lock();
-        loads.values().filter_map(|load| load.headroom()).reduce(u64::saturating_add)
+        let in_flight: u64 = loads.values().map(|load| u64::from(load.in_flight.load(Ordering::Relaxed))).sum();
+        let unsent = admitted.saturating_sub(in_flight);
+        let room = loads.values().filter_map(|load| load.headroom()).reduce(u64::saturating_add)?;
+        Some(room.saturating_sub(unsent))
     }
 }
 

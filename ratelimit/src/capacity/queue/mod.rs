@@ -281,6 +281,11 @@ impl Queue {
         self.balances[meter as usize].end_draw(amount, result, self.provider.usable(meter), now);
     }
 
+    /// The number of admitted requests that have not ended.
+    pub const fn running(&self) -> u64 {
+        self.running
+    }
+
     /// This node's report for the others.
     pub fn report(&mut self, now: NodeTime) -> Report {
         self.advance(now);

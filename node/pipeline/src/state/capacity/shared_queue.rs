@@ -200,7 +200,7 @@ impl SharedQueue {
         loop {
             // `Supply` tells the queue what is at hand: one slot or none, the room in the backend's pool, and how long
             // a lease takes.
-            let headroom = state.pool.as_ref().and_then(PoolGauge::headroom);
+            let headroom = state.pool.as_ref().and_then(|pool| pool.headroom(state.queue.running()));
             let supply = Supply { slots: slot.is_some().into(), headroom, latency_ms };
             for event in state.queue.poll(supply, clock::now()) {
                 match event {
