@@ -25,7 +25,9 @@ const RESEND_MS: u64 = 2_000;
 pub(super) struct RelayProgress {
     /// The sequence number of the last report that was sent.
     report_sequence: u64,
-    report_sent_ms: u64,
+    /// The sequence number of the oldest unapplied report, and since when it has been waited for.
+    oldest_report: u64,
+    oldest_report_since_ms: u64,
     /// The number of notices that were sent.
     notices_sent: u64,
     /// When the oldest notice that is not applied yet was sent.
@@ -231,12 +233,28 @@ impl World {
         }
     }
 
+    /// Whether a group's oldest unapplied report has gone unanswered. If so, its timer starts again. Follow-ups have no
+    /// effect on that timer, or they would keep a lost report from being sent again.
+    fn take_report_timeout(&mut self, id: LogId) -> bool {
+        let now_ms = self.now_ms;
+        let applied = self.global().groups().get(&id).map_or(0, |group| group.reports);
+        let Log { quota_state, relay, .. } = self.log_mut(id);
+        let group = quota_state.borrower().expect("a group's quota state is regional");
+        let Some(oldest) = group.pending_reports().find(|report| report.sequence > applied) else { return false };
+        let is_new = oldest.sequence != relay.oldest_report;
+        let is_overdue = !is_new && now_ms >= relay.oldest_report_since_ms + RESEND_MS;
+        if is_new || is_overdue {
+            relay.oldest_report = oldest.sequence;
+            relay.oldest_report_since_ms = now_ms;
+        }
+        is_overdue
+    }
+
     /// Sends a group's next report to the global quota state, or starts again with the oldest if it went unanswered.
     fn forward_report(&mut self, id: LogId) {
-        let now_ms = self.now_ms;
+        let is_overdue = self.take_report_timeout(id);
         let log = &self.logs[&id];
         let group = log.quota_state.borrower().expect("a group's quota state is regional");
-        let is_overdue = now_ms >= log.relay.report_sent_ms + RESEND_MS;
         let is_next = |report: &&Report| is_overdue || report.sequence > log.relay.report_sequence;
         let Some(report) = group.pending_reports().find(is_next) else { return };
 
@@ -252,9 +270,7 @@ impl World {
         let lists_sessions = group.has_closed() && self.config.version == Version::Current;
         let sessions = lists_sessions.then(|| log.quota_state.last_sequences());
 
-        let relay = &mut self.log_mut(id).relay;
-        relay.report_sequence = sequence;
-        relay.report_sent_ms = now_ms;
+        self.log_mut(id).relay.report_sequence = sequence;
         self.send(Endpoint::Leader(id), Endpoint::Leader(GLOBAL), Box::new(entry), |entry| {
             Event::Log(GLOBAL, LogEvent::ReceivedEntry(entry))
         });
