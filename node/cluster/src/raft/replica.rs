@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use super::types::{LogEntry, LogPosition, Memberships, SnapshotMetadata};
 use crate::state::{Applied, Effect, State};
@@ -18,6 +19,7 @@ use crate::state::{Applied, Effect, State};
 #[derive(Clone)]
 pub struct Replica {
     inner: Arc<RwLock<AppliedState>>,
+    updates: watch::Sender<()>,
 }
 
 /// The state with its last applied log id and membership.
@@ -29,12 +31,17 @@ pub(super) struct AppliedState {
 
 impl Replica {
     pub(super) fn new(applied: AppliedState) -> Self {
-        Self { inner: Arc::new(RwLock::new(applied)) }
+        Self { inner: Arc::new(RwLock::new(applied)), updates: watch::Sender::default() }
     }
 
     /// Calls `read` with the state as of the last applied entry. Keep it short: no entry is applied while it runs.
     pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
         read(&self.inner.read().state)
+    }
+
+    /// Signals each applied entry and each installed snapshot.
+    pub(crate) fn updates(&self) -> watch::Receiver<()> {
+        self.updates.subscribe()
     }
 
     /// Returns the id of the last applied entry and the membership at that entry.
@@ -58,6 +65,8 @@ impl Replica {
             }
         };
         applied.meta.last_log_id = Some(log_id);
+        drop(applied);
+        let _no_subscribers = self.updates.send(());
         Ok(effect)
     }
 
@@ -80,5 +89,6 @@ impl Replica {
     pub(super) fn replace(&self, applied: AppliedState) {
         let previous = std::mem::replace(&mut *self.inner.write(), applied);
         drop(previous); // The old state may be large, so drop it outside the lock.
+        let _no_subscribers = self.updates.send(());
     }
 }

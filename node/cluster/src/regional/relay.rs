@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tollgate_ratelimit::quota_state::command::NodeId;
 use tollgate_ratelimit::quota_state::regions::{Notices, RegionCommand, Report};
@@ -25,9 +26,9 @@ use crate::raft::forward::Forward;
 use crate::state::cluster::{Bootstrap, Secrets};
 use crate::state::{Applied, Proposal, State};
 
-/// Time between two checks for reports and notices.
-/// Larger: each loan takes longer. Smaller: the group's leader wakes more often.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Time between two checks for reports and notices while no entry is applied.
+/// Larger: a report that is due by time is late. Smaller: the group's leader wakes more often.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Time between two checks whether this node leads the group.
 /// Larger: a new leader reports later. Smaller: followers wake more often.
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,6 +45,27 @@ const CLOSING_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Larger: a lost one stalls the group. Smaller: a slow commit is proposed again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The changes to both states that a relay reads.
+struct Updates {
+    group: watch::Receiver<()>,
+    global: watch::Receiver<()>,
+}
+
+impl Updates {
+    fn of(local_group: &LocalGroup) -> Self {
+        Self { group: local_group.consensus.replica.updates(), global: local_group.setup.global.updates() }
+    }
+
+    /// Returns when either state has changed, and at the latest after `POLL_INTERVAL`.
+    async fn next(&mut self) {
+        tokio::select! {
+            Ok(()) = self.group.changed() => {}
+            Ok(()) = self.global.changed() => {}
+            () = sleep(POLL_INTERVAL) => {}
+        }
+    }
+}
+
 /// Runs for as long as this node takes part in the group.
 pub(super) async fn run(local_group: Arc<LocalGroup>) {
     tokio::join!(relay_notices(&local_group), relay_reports(&local_group), maintain(&local_group));
@@ -53,8 +75,9 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
 /// report, so an empty list is proposed if a report is due.
 async fn relay_notices(local_group: &LocalGroup) {
     let LocalGroup { setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
+    let mut updates = Updates::of(local_group);
     loop {
-        wait_until_leader(local_group, POLL_INTERVAL).await;
+        wait_until_leader(local_group, updates.next()).await;
         // A new group's log must begin with a bootstrap entry.
         if replica.with_state(|state| state.cluster().is_none()) {
             let cluster = setup.global.with_state(State::cluster_id);
@@ -94,9 +117,10 @@ async fn relay_reports(local_group: &LocalGroup) {
         (sequence, write_report(&local_group.setup.global_forward, commands).await)
     };
     let mut writes = FuturesUnordered::new();
+    let mut updates = Updates::of(local_group);
     loop {
         tokio::select! {
-            () = wait_until_leader(local_group, POLL_INTERVAL) => {}
+            () = wait_until_leader(local_group, updates.next()) => {}
             Some(written) = writes.next() => {
                 let (sequence, is_applied): (u64, bool) = written;
                 if !is_applied {
@@ -167,7 +191,7 @@ fn is_follow_up(command: &Command) -> bool {
 async fn maintain(local_group: &LocalGroup) {
     let mut unseen = BTreeMap::new();
     loop {
-        wait_until_leader(local_group, MAINTENANCE_INTERVAL).await;
+        wait_until_leader(local_group, sleep(MAINTENANCE_INTERVAL)).await;
         forget_removed_nodes(local_group).await;
         release_dead_slots(local_group, &mut unseen).await;
         write_off_expired_nodes(local_group).await;
@@ -233,8 +257,8 @@ async fn close_if_time_is_ahead(local_group: &LocalGroup) {
 }
 
 /// Sleeps for `pause`, then waits until this node is the group's leader.
-async fn wait_until_leader(local_group: &LocalGroup, pause: Duration) {
-    sleep(pause).await;
+async fn wait_until_leader(local_group: &LocalGroup, pause: impl Future<Output = ()>) {
+    pause.await;
     while !local_group.consensus.is_leader() {
         sleep(FOLLOWER_POLL_INTERVAL).await;
     }
