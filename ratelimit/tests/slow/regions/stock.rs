@@ -159,6 +159,19 @@ fn a_lower_override_has_an_advance_of_its_own_size() {
 }
 
 #[test]
+fn a_stock_is_ordered_at_once_if_the_advance_pays_for_only_one_request() {
+    for (reservation, is_ordered) in [(ADVANCE * 3 / 4, true), (ADVANCE / 3, false)] {
+        let (mut sim, [ap, ..]) = cluster(Window::Lifetime, Behavior::CURRENT);
+        sim.deliver_notices(ap.quota_state);
+        for user in ["alice", "bob"] {
+            sim.advance(50);
+            assert_eq!(sim.ask(ap, user, reservation).unwrap().verdict, Granted);
+        }
+        assert_eq!(sim.reports(ap.quota_state).len() > 1, is_ordered, "{reservation}");
+    }
+}
+
+#[test]
 fn a_request_does_not_wait_for_the_report_before_its_own() {
     let (mut sim, [ap, ..]) = cluster(Window::Lifetime, Behavior::CURRENT);
     sim.deliver_notices(ap.quota_state);

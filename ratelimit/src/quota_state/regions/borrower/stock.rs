@@ -111,8 +111,15 @@ impl QuotaState {
             return;
         }
         let until = if self.needs_stock(bucket, reservation) { self.now.plus(stock_ms) } else { self.now };
+        let is_new = self.kept_stock(bucket).is_none();
         self.set_stock(bucket, reservation, until);
         self.lease_ahead(bucket);
+        // The user's next request would have to wait, so the stock is not left to the next periodic report. A rate's
+        // is, because by then it shows whether other regions use the bucket too.
+        let pays_for_one = self.unlent(bucket) / reservation == 1;
+        if is_new && pays_for_one && self.accounts.refill_of(bucket).is_slow() && self.kept_stock(bucket).is_some() {
+            self.mark_urgent(bucket);
+        }
     }
 
     /// Creates or extends a stock, unless the group has too many.
