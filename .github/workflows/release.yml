@@ -15,6 +15,7 @@ jobs:
         with:
           persist-credentials: false
       - run: deploy/release/version "$GITHUB_REF_NAME"
+      - run: deploy/release/models
 
   test:
     needs: version

@@ -240,6 +240,7 @@ fn bound_with(
     let mut input = counter.template.request;
     let mut prompts = 1;
     let mut max_tool_calls = None::<u64>;
+    let mut has_continuation_token = false;
     // A copy of the cursor that stays at the start of the body, for looking up single fields.
     let request = cursor;
     // Any number of fields may need `max_tokens`, so it is looked up at most once.
@@ -247,6 +248,7 @@ fn bound_with(
     cursor.members(|name, value| {
         match name {
             "prompt" if endpoint == Endpoint::Completions => prompts = prompt_count(*value),
+            "continuationToken" | "continuation_token" => has_continuation_token = !value.is_null(),
             "max_tool_calls" => max_tool_calls = value.peek_raw().parse().ok(),
             _ => {}
         }
@@ -267,6 +269,8 @@ fn bound_with(
     }
 
     let mut bound = counter.found;
+    // The token stands for the answer so far, whose size is known only from the interaction that it continues.
+    bound.has_references |= has_continuation_token && !bound.is_continuation;
     if endpoint == Endpoint::Responses
         && let Some(max) = max_tool_calls
     {
@@ -319,7 +323,7 @@ fn field_cost(
         "generationConfig" | "generation_config" => {
             found.choices = found.choices.max(gemini::candidate_count(lookahead));
         }
-        "conversation" | "cachedContent" | "cached_content" | "continuationToken" | "continuation_token" => {
+        "conversation" | "cachedContent" | "cached_content" => {
             found.has_references = true;
         }
         "audio" => found.has_hidden_output = true,

@@ -38,6 +38,7 @@ pub(crate) struct GroqMetadata {
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 struct InputDetails {
+    audio_tokens: Count,
     cached_tokens: Count,
     cache_write_tokens: Count,
     /// The same count, as Envoy AI Gateway names it.
@@ -71,13 +72,14 @@ impl OpenAiTokens {
         let total = self.total_tokens.value.unwrap_or(sum);
         let reasoning = output_details.reasoning_tokens.or_zero();
 
-        // Some servers count reasoning tokens or cached input tokens only in the total. With input 10, output 5 and
-        // total 45, 30 tokens are unlisted. They are input if the cached count is 30 and the reasoning count is not.
-        // Otherwise they are reasoning, which is part of the output.
+        // Some servers count reasoning, cached or audio tokens only in the total. With input 10, output 5 and total
+        // 45, 30 tokens are unlisted. They are input if the cached or the audio count is 30, and the reasoning count is
+        // not. Otherwise they are reasoning, which is part of the output.
         let has_both_counts = input > 0 && reported_output.is_some();
         let unlisted = if has_both_counts { total.saturating_sub(sum) } else { 0 };
-        let is_unlisted_cached = unlisted == cached_input && unlisted != reasoning;
-        let unlisted_input = if is_unlisted_cached { unlisted } else { 0 };
+        let audio = input_details.audio_tokens.or_zero();
+        let is_input = [cached_input, audio, cached_input.saturating_add(audio)].contains(&unlisted);
+        let unlisted_input = if is_input && unlisted != reasoning { unlisted } else { 0 };
         let unlisted_reasoning = unlisted - unlisted_input;
         Usage {
             input: input + unlisted_input,

@@ -39,6 +39,18 @@ pub struct SearchStats {
     pub billed: Searches,
     /// Gemini's distinct queries, which it may repeat in later chunks.
     queries: BTreeSet<String>,
+    /// The tokens that Google's tools have added to the input.
+    tool_input: u64,
+    /// Whether some of those may come from another tool than Google Search.
+    has_other_tools: bool,
+}
+
+impl SearchStats {
+    /// The input tokens that are search results, which Google does not bill (its price page, "Grounding with Google
+    /// Search"). They are known only if no other tool has run.
+    pub(crate) fn free_input(&self) -> u64 {
+        if self.queries.is_empty() || self.has_other_tools { 0 } else { self.tool_input }
+    }
 }
 
 /// This and the next two patterns show that a response may have searches. They cannot match inside a JSON string, where
@@ -47,20 +59,34 @@ static REQUESTS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"web_sear
 static CALLS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("_search_call\""));
 static QUERIES: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"webSearchQueries\""));
 
+/// These show that Gemini has read a URL, run code, or searched something other than the web.
+static OTHER_TOOLS: LazyLock<[Finder<'_>; 4]> = LazyLock::new(|| {
+    ["\"urlContextMetadata\"", "\"executableCode\"", "\"retrievedContext\"", "\"maps\""].map(Finder::new)
+});
+static TOOL_INPUT: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"toolUsePromptTokenCount\""));
+
 /// Records the searches in an event or complete response in format `wire`.
 pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut SearchStats) {
     if wire == Wire::Messages && REQUESTS.find(data).is_some() {
         read(data, |event: Message| event.record(stats));
     } else if wire == Wire::Responses && CALLS.find(data).is_some() {
         read(data, |event: Event<'_>| event.record(&mut stats.billed));
-    } else if wire == Wire::GenerateContent && QUERIES.find(data).is_some() {
-        read(data, |chunk: GeminiResponse<'_>| chunk.record(stats));
+    } else if wire == Wire::GenerateContent {
+        stats.has_other_tools |= OTHER_TOOLS.iter().any(|sign| sign.find(data).is_some());
+        if QUERIES.find(data).is_some() || TOOL_INPUT.find(data).is_some() {
+            read(data, |chunk: GeminiResponse<'_>| chunk.record(stats));
+        }
     }
 }
 
 /// Whether this is an OpenAI model that searches for every response without reporting it.
 pub fn always_searches(model: &str) -> bool {
     model.starts_with("gpt-") && (model.contains("-search-api") || model.contains("-search-preview"))
+}
+
+/// Whether a request or a response of the Responses API lists the tool `web_search_preview`, which has a fee of its own.
+pub fn has_preview_tool(json: &[u8]) -> bool {
+    memchr::memmem::find(json, b"\"web_search_preview").is_some()
 }
 
 /// Whether all searches in a request are billed as one, which is the case up to Gemini 2.5.
@@ -197,6 +223,13 @@ struct GeminiResponse<'a> {
     model_version: Text<'a>,
     #[serde(borrow)]
     candidates: Option<Vec<Candidate<'a>>>,
+    usage_metadata: Option<ToolUsage>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ToolUsage {
+    tool_use_prompt_token_count: Count,
 }
 
 #[derive(Deserialize)]
@@ -215,7 +248,10 @@ struct Grounding<'a> {
 
 impl GeminiResponse<'_> {
     fn record(self, stats: &mut SearchStats) {
-        let SearchStats { billed, queries } = stats;
+        let SearchStats { billed, queries, tool_input, .. } = stats;
+        *tool_input =
+            self.usage_metadata.unwrap_or_default().tool_use_prompt_token_count.or_zero().max(*tool_input);
+        let known_queries = queries.len();
         let grounded =
             self.candidates.into_iter().flatten().filter_map(|candidate| candidate.grounding_metadata);
         for query in grounded.filter_map(|metadata| metadata.web_search_queries).flatten() {
@@ -225,7 +261,9 @@ impl GeminiResponse<'_> {
             }
         }
         let all = Searches { web: queries.len() as u64, ..Searches::default() };
-        *billed = all.billed_by(&self.model_version);
+        if queries.len() > known_queries {
+            *billed = all.billed_by(&self.model_version);
+        }
     }
 }
 

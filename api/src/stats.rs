@@ -44,6 +44,8 @@ pub struct ResponseStats {
     pub complete: bool,
     /// The upstream reported an error in the response body.
     pub failed: bool,
+    /// `usage` came with that error or after it, so it covers all that was generated.
+    pub has_usage_of_failure: bool,
     /// Whether a finish reason that reports a failed generation is left for the client to handle, instead of counting
     /// as an upstream failure. See `record_defined_stop`.
     pub passes_failed_stops: bool,
@@ -55,6 +57,23 @@ impl ResponseStats {
     /// Whether the stream has carried more than its opening events and keep-alives.
     pub const fn has_output(&self) -> bool {
         self.output_events > 0 || self.has_other_output
+    }
+
+    /// Whether the provider will report no more usage.
+    pub const fn has_final_usage(&self) -> bool {
+        self.complete || self.has_usage_of_failure
+    }
+
+    /// The reported usage, without the tokens that the provider does not bill.
+    pub fn billed_usage(&self) -> Option<Usage> {
+        let usage = self.usage?;
+        let free = self.searches.free_input().min(usage.input);
+        Some(Usage { input: usage.input - free, total: usage.total.saturating_sub(free), ..usage })
+    }
+
+    /// Call this after each event of a stream, with the usage before it.
+    pub(crate) fn record_usage_of_failure(&mut self, before: Option<Usage>) {
+        self.has_usage_of_failure |= self.failed && self.usage != before;
     }
 
     /// Records `bytes` of output from one event or complete body.

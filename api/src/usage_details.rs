@@ -8,6 +8,8 @@ use crate::modalities::Modalities;
 /// The usage details that a response has reported so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UsageDetails {
+    /// Whether the searches are those of OpenAI's `web_search_preview`.
+    pub has_preview_search: bool,
     /// Model calls that the provider bills separately.
     pub calls: Vec<CallUsage>,
     /// Whether `calls` includes the main call. If so, the response's own usage must not be added to the usage in

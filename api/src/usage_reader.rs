@@ -12,6 +12,7 @@ use crate::cursor::JsonCursor;
 use crate::modalities::{Modalities, Tokens};
 use crate::provider_usage::AnthropicTokens;
 use crate::scan::unescape;
+use crate::searches;
 use crate::stats::ResponseStats;
 use crate::terms::TermValue;
 use crate::usage_details::{CallUsage, StatedCharge, UsageDetails, classify};
@@ -55,6 +56,9 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
             "tool_usage" => {
                 find_unknown(cursor, &mut name.to_owned(), &mut stats.details.unknown_fields);
                 record_tools(value, response, stats);
+            }
+            "tools" if wire == Wire::Responses => {
+                stats.details.has_preview_search = searches::has_preview_tool(cursor.take_raw().as_bytes());
             }
             "serviceTier" if wire == Wire::Converse => {
                 cursor.take_raw();

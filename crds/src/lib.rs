@@ -60,11 +60,12 @@ pub use snapshot::{
     KeySuccessors, Listener, ListenerAddress, ListenerId, ListenerTable, LoadBalancing, Locality,
     MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint,
     McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer, McpTransport, ModelFacts, ModelOverride,
-    NO_SESSION, NameFilter, Network, ObjectIds, ObjectPolicy, ObjectSharing, Objective, OidcClient,
+    ModelUse, NO_SESSION, NameFilter, Network, ObjectIds, ObjectPolicy, ObjectSharing, Objective, OidcClient,
     OpenAiFederation, OwnPrices, PathChange, Permissions, Person, Picker, PickerFailureMode, Policy, Price,
     PriceOrigin, PriceTable, Probe, Protocol, Proxy, ProxyCredentials, Quota, Redirect, ReferenceSet,
-    RequestScope, ReservationMode, ResourceName, RetryPolicy, Role, Roots, RouteTable, Rule, Sensitive,
-    ServiceAccount, SessionAffinity, SignIn, Snapshot, Successor, Tags, Team, TeamTable, TemporaryOverride,
-    TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names, is_pool, key_identity,
+    RequestScope, ReservationMode, ResourceName, Retirement, RetryPolicy, Role, Roots, RouteTable, Rule,
+    Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, Successor, Tags, Team, TeamTable,
+    TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names,
+    is_pool, key_identity,
 };
 pub use variable_names::is_unexpanded_variable;

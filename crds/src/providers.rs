@@ -81,6 +81,7 @@ impl Provider {
     pub fn closed_on(&self) -> Option<&'static str> {
         match self.name() {
             "github" => Some("2026-07-30"),
+            "meta_llama" => Some("2026-07-06"),
             "anyscale" => Some("2024-08-01"),
             "lambda_ai" => Some("2025-09-25"),
             _ => None,
@@ -92,11 +93,49 @@ impl Provider {
         self.api.schema().is_some() && self.closed_on().is_none()
     }
 
+    /// Whether the server only runs models, and has no API for stored objects such as files.
+    pub fn stores_nothing(&self) -> bool {
+        self.api == Api::Local && !matches!(self.name(), "openai_like" | "xinference")
+    }
+
     /// Whether the server is known to stop generating when its client disconnects. Ollama cancels the request's context,
     /// vLLM aborts the request, and llama.cpp's server, on which the others are built, cancels its task.
     pub fn stops_on_disconnect(&self) -> bool {
         matches!(self.name(), "ollama" | "hosted_vllm" | "lm_studio" | "llamafile" | "docker_model_runner")
     }
+}
+
+/// The domain of AWS's services in a region (`partitions.json` in botocore 1.45).
+pub fn aws_domain(region: &str) -> &'static str {
+    let partitions = [
+        ("cn-", "amazonaws.com.cn"),
+        ("eusc-", "amazonaws.eu"),
+        ("us-iso-", "c2s.ic.gov"),
+        ("us-isob-", "sc2s.sgov.gov"),
+        ("eu-isoe-", "cloud.adc-e.uk"),
+        ("us-isof-", "csp.hci.ic.gov"),
+    ];
+    partitions
+        .into_iter()
+        .find(|(start, _)| region.starts_with(start))
+        .map_or("amazonaws.com", |(_, domain)| domain)
+}
+
+/// The public origin of one of AWS's services, such as `bedrock-runtime`.
+pub fn aws_origin(service: &str, region: &str, is_fips: bool) -> String {
+    // The usual hosts of STS in GovCloud are FIPS endpoints, and there are no others (botocore's endpoint rules).
+    let has_own_host = is_fips && !(service == "sts" && region.starts_with("us-gov-"));
+    let suffix = if has_own_host { "-fips" } else { "" };
+    format!("https://{service}{suffix}.{region}.{}", aws_domain(region))
+}
+
+/// The region of a public origin of Bedrock's runtime, with or without FIPS.
+pub fn bedrock_region(origin: &str) -> Option<&str> {
+    let region = origin.split('.').nth(1)?;
+    [false, true]
+        .into_iter()
+        .any(|is_fips| aws_origin("bedrock-runtime", region, is_fips) == origin)
+        .then_some(region)
 }
 
 /// Finds a provider by any of its names.

@@ -5,6 +5,7 @@
 mod bedrock;
 mod broken_responses;
 mod budgets;
+mod carried_state;
 mod chat_only;
 mod chat_signatures;
 mod consumers;

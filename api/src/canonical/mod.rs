@@ -22,7 +22,7 @@ pub(crate) use request::{
     Audio, Content, Document, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode, Request,
     Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
-pub(crate) use retained::{ClientTool, Retained, ToolKind};
+pub(crate) use retained::{ClientTool, ExpectedCall, Retained, ToolKind};
 pub(crate) use search::{Citation, Location, Page, Search, WebSearch};
 pub(crate) use tollgate_api_types::canonical::Effort;
 pub use tollgate_api_types::canonical::{Usage, usage};

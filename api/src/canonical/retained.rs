@@ -40,6 +40,8 @@ pub(crate) struct Retained {
     pub(crate) has_search: bool,
     /// The stop sequences that the gateway applies, because the model does not take them all.
     pub(crate) stop_sequences: Vec<String>,
+    /// The call that the client has forced, and the model was only asked for.
+    pub(crate) expected_call: Option<ExpectedCall>,
 
     // Set by the `ResponseContext`.
     /// The common part of the IDs of output items. The default is the response's ID.
@@ -55,6 +57,13 @@ impl Retained {
             original.clone_into(name);
         }
     }
+}
+
+/// A tool call that a response must have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ExpectedCall {
+    /// The upstream's name for the tool. `None` stands for any tool.
+    pub(crate) name: Option<String>,
 }
 
 /// A tool as the client defined it, if the model sees it as a function with a different name or kind.

@@ -71,10 +71,12 @@ fn effort_enables_thinking_only_where_anthropic_allows_it() {
         let translated = sent(TO_ANTHROPIC, model, &body);
         assert_eq!(translated.get("thinking").is_some(), thinks, "{translated:#}");
         assert_eq!(translated.get("temperature").is_some(), !thinks, "{translated:#}");
-        // An explicit `thinking` field from the client is not overridden.
+        // An explicit `thinking` field from the client is overridden only by a forced call, which it would make invalid.
         if model == OLD {
+            let is_forced = !choice.is_null() && choice != "auto";
             body["thinking"] = json!({"type": "enabled", "budget_tokens": 2000});
-            assert_eq!(sent(TO_ANTHROPIC, model, &body)["thinking"]["budget_tokens"], 2000);
+            let budget = sent(TO_ANTHROPIC, model, &body)["thinking"]["budget_tokens"].as_u64();
+            assert_eq!(budget, (!is_forced).then_some(2000));
         }
     }
 }

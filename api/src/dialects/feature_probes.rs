@@ -257,12 +257,12 @@ pub(super) static REQUESTS: [Probe; 34] = [
         "",
     ], |r| parts(r).any(|part| part.cache.is_some())),
     probe("max output tokens", [
-        r#""max_completion_tokens":9"#,
-        r#""max_output_tokens":9"#,
-        r#""max_tokens":9"#,
-        r#""generationConfig":{"maxOutputTokens":9}"#,
-        r#""max_tokens":9"#,
-    ], |r| r.max_output == Some(9)),
+        r#""max_completion_tokens":90"#,
+        r#""max_output_tokens":90"#,
+        r#""max_tokens":90"#,
+        r#""generationConfig":{"maxOutputTokens":90}"#,
+        r#""max_tokens":90"#,
+    ], |r| r.max_output == Some(90)),
     probe("stop sequences", [
         r#""stop":["END"]"#,
         "",

@@ -142,7 +142,7 @@
 //! | `MAX_TOKENS` | `length`, `max_tokens` |
 //! | `SAFETY` and the other filters, a blocked prompt | `content_filter`, `refusal`; these are encoded as `SAFETY` |
 //! | `MALFORMED_FUNCTION_CALL` and other model failures | an error, so that the client retries |
-//! | `promptTokenCount` + `toolUsePromptTokenCount`; `candidatesTokenCount` + `thoughtsTokenCount` | input and output tokens; thoughts count as reasoning tokens |
+//! | `promptTokenCount` + `toolUsePromptTokenCount`; `candidatesTokenCount` + `thoughtsTokenCount` | input and output tokens; thoughts count as reasoning tokens, and only once if the total shows that the candidates include them |
 //! | generated images | `images`; for Messages clients, Markdown with a data URL |
 //! | draft images in thoughts, citations, safety ratings | dropped |
 //!
@@ -179,7 +179,7 @@ mod logprobs;
 mod open_calls;
 mod rare_features;
 mod schema;
-mod signature_envelope;
+pub(crate) mod signature_envelope;
 mod thinking;
 mod tool_input;
 pub(crate) mod web_search;

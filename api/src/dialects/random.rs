@@ -124,8 +124,13 @@ pub(super) fn request(rng: &mut SeededRng, wire_format: WireFormat) -> Request {
             tool.strict = Some(true);
         }
     }
-    let (tool_choice, parallel_tool_calls) = tool_choice(rng, wire_format, !tools.is_empty());
+    let (mut tool_choice, parallel_tool_calls) = tool_choice(rng, wire_format, !tools.is_empty());
     let reasoning = reasoning(rng, wire_format);
+    // Claude rejects a forced call beside a thinking budget.
+    let is_for_claude = matches!(wire_format, WireFormat::Anthropic | WireFormat::Converse);
+    if is_for_claude && matches!(reasoning.mode, Some(ReasoningMode::Budget(_))) {
+        tool_choice = tool_choice.map(|_| ToolChoice::Auto);
+    }
     let thinks = matches!(reasoning.mode, Some(ReasoningMode::Budget(_) | ReasoningMode::Adaptive));
     // Both possible limits, about 9,000 and 5,000, leave room for the thinking budget of 2,000.
     let max_output = rng.maybe(|rng| 9_000 + rng.below(9));
@@ -181,7 +186,8 @@ fn tool(rng: &mut SeededRng, wire_format: WireFormat) -> Tool {
         strict: match wire_format {
             WireFormat::Gemini | WireFormat::Cohere => None,
             WireFormat::Responses => Some(rng.coin()),
-            WireFormat::Chat | WireFormat::Anthropic | WireFormat::Converse => rng.maybe(SeededRng::coin),
+            WireFormat::Chat | WireFormat::Anthropic => rng.maybe(SeededRng::coin),
+            WireFormat::Converse => rng.maybe(SeededRng::coin).filter(|is_strict| *is_strict),
         },
         streams_input: None,
         cache: cache(rng, wire_format),

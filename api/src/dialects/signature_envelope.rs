@@ -52,3 +52,8 @@ pub(super) fn wrap_redacted(data: &str) -> String {
 pub(super) fn is_anthropic_signature(signature: &str) -> bool {
     !signature.contains(':')
 }
+
+/// Whether a signature is another vendor's, which the gateway has wrapped.
+pub(crate) fn is_wrapped(raw: &str) -> bool {
+    decode(raw).is_some()
+}

@@ -22,7 +22,7 @@ pub(super) enum ToolInput<'a> {
 impl<'a> ToolInput<'a> {
     pub(super) fn of(arguments: &'a str) -> Self {
         let arguments = arguments.trim();
-        if arguments.is_empty() {
+        if arguments.is_empty() || arguments == "null" {
             return Self::Empty {};
         }
         match serde_json::from_str::<&RawValue>(arguments) {

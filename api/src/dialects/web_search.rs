@@ -21,7 +21,7 @@ use crate::error::Untranslatable;
 use crate::model_rules::{ModelRules, WebSearchRule};
 
 /// The tool's name at Anthropic, and in a canonical tool choice until [`settle_choice`] has run.
-pub(super) const NAME: &str = "web_search";
+pub(crate) const NAME: &str = "web_search";
 /// The max number of citations of one response. Locating each takes a pass over the text.
 const MAX_CITATIONS: usize = 256;
 /// A citation repeats at most this much of its passage.

@@ -30,6 +30,8 @@ pub struct Additions {
     pub signatures: bool,
     /// Markers for Claude's prompt cache that the gateway added or converted from another format.
     pub cache_markers: bool,
+    /// Of those markers, the one at the end of the prompt.
+    pub last_cache_marker: bool,
     /// The client's optional fields, such as `temperature`. They count as additions if the gateway chose the model or
     /// the API, because the client could not know what the upstream accepts.
     pub hints: Hints,
@@ -44,6 +46,7 @@ impl Additions {
         reasoning_content: false,
         signatures: false,
         cache_markers: false,
+        last_cache_marker: false,
         hints: Hints::NONE,
     };
 
@@ -62,6 +65,7 @@ impl Additions {
             reasoning_content: self.reasoning_content || other.reasoning_content,
             signatures: self.signatures || other.signatures,
             cache_markers: self.cache_markers || other.cache_markers,
+            last_cache_marker: self.last_cache_marker || other.last_cache_marker,
             hints: self.hints.union(other.hints),
         }
     }
@@ -112,6 +116,7 @@ impl Additions {
                 && !mentions("passed back"),
             signatures: self.signatures && (mentions("extra_content") || mentions("reasoning_details")),
             cache_markers: self.cache_markers && (mentions("cache_control") || mentions("cachePoint")),
+            last_cache_marker: false,
             hints: hints::called_unsupported(self.hints, &ApiError::from_response(status, body)),
         }
     }

@@ -10,10 +10,14 @@
 //!
 //! <https://platform.claude.com/docs/en/build-with-claude/prompt-caching>
 
+mod chat;
+
 use serde_json::value::RawValue;
 
+pub(super) use self::chat::add_to_chat;
 use super::Target;
-use crate::canonical::{Content, Json, Part, Request, Role, Turn};
+use crate::canonical::{Content, Json, Part, Request, Role, Source, Turn};
+use crate::model_rules::Family;
 use crate::scan;
 use crate::wire::Wire;
 
@@ -31,38 +35,47 @@ struct Settings {
     marker: Option<Json>,
     /// Whether the request has a `prompt_cache_key`, by which OpenAI groups requests that share a prefix.
     has_key: bool,
-    /// Whether `prompt_cache_options.mode` says that only the client's own breakpoints are cached.
-    is_explicit: bool,
+    /// False if the request is too short, or `prompt_cache_options.mode` says that only its breakpoints are cached.
+    allows_automatic_caching: bool,
+}
+
+/// What decides which parts can have a marker.
+#[derive(Clone, Copy)]
+struct Carrier {
+    wire: Wire,
+    is_nova: bool,
 }
 
 /// Adds cache markers to `request`, which was decoded from `body`. `client` is the client's format, and `wire` the
 /// upstream's.
 pub(super) fn place(request: &mut Request, client: Wire, wire: Wire, body: &[u8], target: &Target<'_>) {
-    let supports_markers = matches!(wire, Wire::Messages | Wire::Converse | Wire::ChatCompletions)
-        && !target.rejected_fields.cache_markers;
-    if !supports_markers || target.rules().needs_cache_markers != Some(true) {
+    let carrier = Carrier { wire, is_nova: target.rules().is(Family::Nova) };
+    let adds_markers =
+        matches!(wire, Wire::Messages | Wire::Converse | Wire::ChatCompletions) && wants_markers(target);
+    if adds_markers || wire == Wire::Converse || client == Wire::Converse {
+        move_stranded_markers(&mut request.turns, carrier);
+    }
+    if !adds_markers {
         return;
     }
-    move_stranded_markers(&mut request.turns, wire);
     let client_markers = count_markers(request);
 
     // A `cache_control` from the operator's body edits could conflict with added markers. Converse ignores that field.
-    let has_operators_marker =
-        wire != Wire::Converse && target.edits.set().iter().any(|(field, _)| field == "cache_control");
-    if !has_operators_marker {
+    if wire == Wire::Converse || !has_operators_marker(target) {
         let settings = Settings::read(body);
-        if let Some(marker) = settings.marker {
-            convert_top_level_marker(request, marker, wire);
+        if let Some(marker) = settings.marker.clone() {
+            convert_top_level_marker(request, marker, carrier);
         } else if client_markers == 0 {
-            let is_automatic = expects_automatic_caching(client)
-                && !settings.is_explicit
-                && body.len() >= MIN_CACHEABLE_BYTES;
+            let is_automatic = expects_automatic_caching(client) && settings.allows_automatic_caching;
             // Automatic caching needs room for at least one marker.
             let max_breakpoints = if is_automatic { MAX_MARKERS - 1 } else { MAX_MARKERS };
             convert_breakpoints(request, max_breakpoints);
-            move_stranded_markers(&mut request.turns, wire);
+            move_stranded_markers(&mut request.turns, carrier);
             if is_automatic {
-                mark_reused_parts(request, settings.has_key, wire);
+                let roles: Vec<Role> = request.turns.iter().map(|turn| turn.role).collect();
+                for end in reused_prefixes(&roles, &settings, !request.tools.is_empty(), target) {
+                    mark_end(request, end, ephemeral(), carrier);
+                }
             }
         }
     }
@@ -73,14 +86,22 @@ pub(super) fn place(request: &mut Request, client: Wire, wire: Wire, body: &[u8]
     request.retained.has_added_markers = count_markers(request) > native_markers;
 }
 
+fn wants_markers(target: &Target<'_>) -> bool {
+    target.rules().needs_cache_markers == Some(true) && !target.rejected_fields.cache_markers
+}
+
+fn has_operators_marker(target: &Target<'_>) -> bool {
+    target.edits.set().iter().any(|(field, _)| field == "cache_control")
+}
+
 /// Whether the provider of the client's API caches prompts without being asked.
 const fn expects_automatic_caching(client: Wire) -> bool {
     matches!(client, Wire::ChatCompletions | Wire::Responses | Wire::Compact | Wire::GenerateContent)
 }
 
 /// Puts the top-level `cache_control` on the last part. If that succeeds, the field is not reported as dropped.
-fn convert_top_level_marker(request: &mut Request, marker: Json, wire: Wire) {
-    let is_marked = mark_end(request, request.turns.len(), marker, wire);
+fn convert_top_level_marker(request: &mut Request, marker: Json, carrier: Carrier) {
+    let is_marked = mark_end(request, request.turns.len(), marker, carrier);
     if is_marked {
         request.retained.dropped.forget(|name| name == "cache_control");
     }
@@ -88,7 +109,8 @@ fn convert_top_level_marker(request: &mut Request, marker: Json, wire: Wire) {
 
 impl Settings {
     fn read(body: &[u8]) -> Self {
-        let mut settings = Self::default();
+        let mut settings =
+            Self { allows_automatic_caching: body.len() >= MIN_CACHEABLE_BYTES, ..Self::default() };
         for member in scan::members(body) {
             if member.is("cache_control") && member.value.starts_with(b"{") {
                 settings.marker = serde_json::from_slice::<&RawValue>(member.value).ok().map(Json::from);
@@ -96,7 +118,7 @@ impl Settings {
                 settings.has_key = scan::text(member.value).is_some_and(|key| !key.is_empty());
             } else if member.is("prompt_cache_options") {
                 let mode = scan::member(member.value, "mode").and_then(scan::text);
-                settings.is_explicit = mode.is_some_and(|mode| mode == "explicit");
+                settings.allows_automatic_caching &= mode.is_none_or(|mode| mode != "explicit");
             }
         }
         settings
@@ -114,43 +136,44 @@ fn convert_breakpoints(request: &mut Request, max: usize) {
     }
 }
 
-/// Marks the prefixes that later requests will probably share, the most valuable first.
-fn mark_reused_parts(request: &mut Request, has_key: bool, wire: Wire) {
-    let previous_end = previous_request_end(&request.turns);
+/// The prefixes that later requests will probably share, as numbers of turns, the most valuable first.
+fn reused_prefixes(roles: &[Role], settings: &Settings, has_tools: bool, target: &Target<'_>) -> Vec<usize> {
+    let mut ends = Vec::new();
+    let previous_end = previous_request_end(roles);
     // The next request of a conversation repeats this whole prompt. A first request counts as a conversation if it has
     // tools and a `prompt_cache_key`, because it then starts an agent's loop.
-    if previous_end.is_some() || (has_key && !request.tools.is_empty()) {
-        mark_end(request, request.turns.len(), ephemeral(), wire);
+    let is_conversation = previous_end.is_some() || (settings.has_key && has_tools);
+    if is_conversation && !target.rejected_fields.last_cache_marker {
+        ends.push(roles.len());
     }
     // The end of the previous request is marked too, so that its cache entry is found. Claude looks only 20 blocks back
     // from a marker, and one turn can add more than that.
-    if let Some(end) = previous_end {
-        mark_end(request, end, ephemeral(), wire);
-    }
+    ends.extend(previous_end);
     // The system prompt is marked because other conversations share it and the tools.
-    if previous_end.is_some() || has_key {
-        let system_end = request.turns.iter().take_while(|turn| turn.role == Role::System).count();
-        mark_end(request, system_end, ephemeral(), wire);
+    if previous_end.is_some() || settings.has_key {
+        ends.push(roles.iter().take_while(|role| **role == Role::System).count());
     }
+    ends
 }
 
 /// The number of turns that the conversation's previous request had, or `None` if this is its first request.
-fn previous_request_end(turns: &[Turn]) -> Option<usize> {
+fn previous_request_end(roles: &[Role]) -> Option<usize> {
     // An assistant turn at the very end is a prefill for the model to continue, not an earlier response.
-    let last_user = turns.iter().rposition(|turn| turn.role == Role::User)?;
-    let response = turns[..last_user].iter().rposition(|turn| turn.role == Role::Assistant)?;
-    let before = turns[..response].iter().rposition(|turn| turn.role != Role::Assistant);
+    let last_user = roles.iter().rposition(|role| *role == Role::User)?;
+    let response = roles[..last_user].iter().rposition(|role| *role == Role::Assistant)?;
+    let before = roles[..response].iter().rposition(|role| *role != Role::Assistant);
     Some(before.map_or(0, |index| index + 1))
 }
 
 /// Marks the last part of `turns[..end]` that can carry a marker, unless the request already has `MAX_MARKERS`. Returns
 /// whether that part has a marker now.
-fn mark_end(request: &mut Request, end: usize, marker: Json, wire: Wire) -> bool {
+fn mark_end(request: &mut Request, end: usize, marker: Json, carrier: Carrier) -> bool {
     let has_room = count_markers(request) < MAX_MARKERS;
     let mut parts = request.turns[..end].iter_mut().flat_map(|turn| &mut turn.parts);
     // Bedrock has rejected a cache point directly after some kinds of document.
-    let is_risky = |part: &Part| wire == Wire::Converse && matches!(part.content, Content::Document(_));
-    let Some(part) = parts.rfind(|part| can_carry_marker(part, wire) && !is_risky(part)) else {
+    let is_risky =
+        |part: &Part| carrier.wire == Wire::Converse && matches!(part.content, Content::Document(_));
+    let Some(part) = parts.rfind(|part| carrier.can_mark(part) && !is_risky(part)) else {
         return false;
     };
     if has_room && part.cache_marker().is_none() {
@@ -160,10 +183,10 @@ fn mark_end(request: &mut Request, end: usize, marker: Json, wire: Wire) -> bool
 }
 
 /// Moves each marker that its part cannot carry to the nearest earlier part that can.
-fn move_stranded_markers(turns: &mut [Turn], wire: Wire) {
+fn move_stranded_markers(turns: &mut [Turn], carrier: Carrier) {
     let mut stranded = None;
     for part in turns.iter_mut().flat_map(|turn| &mut turn.parts).rev() {
-        if !can_carry_marker(part, wire) {
+        if !carrier.can_mark(part) {
             stranded = take_marker(part).or(stranded);
         } else if let Some(marker) = stranded.take()
             && part.cache_marker().is_none()
@@ -184,16 +207,22 @@ fn take_marker(part: &mut Part) -> Option<Json> {
     marker
 }
 
-/// Whether the format can mark the part. Encoders drop blank text, and Chat Completions marks only text.
-fn can_carry_marker(part: &Part, wire: Wire) -> bool {
-    let is_chat = wire == Wire::ChatCompletions;
-    match &part.content {
-        Content::Text(text) => !text.trim().is_empty(),
-        Content::ToolResult { parts, .. } => {
-            !is_chat || parts.iter().any(|part| can_carry_marker(part, wire))
+impl Carrier {
+    /// Whether the part can have a marker. Encoders drop blank text, and Chat Completions marks only text. At Converse,
+    /// Nova rejects a cache point after a tool call or result, and Claude after a document that is no PDF.
+    fn can_mark(self, part: &Part) -> bool {
+        let is_chat = self.wire == Wire::ChatCompletions;
+        let is_converse = self.wire == Wire::Converse;
+        match &part.content {
+            Content::Text(text) => !text.trim().is_empty(),
+            Content::ToolCall { .. } | Content::ToolResult { .. } if is_converse && self.is_nova => false,
+            Content::ToolResult { parts, .. } => !is_chat || parts.iter().any(|part| self.can_mark(part)),
+            Content::Document(document) if is_converse => {
+                matches!(&document.source, Source::Base64 { media_type, .. } if media_type == "application/pdf")
+            }
+            Content::Image(_) | Content::Document(_) | Content::ToolCall { .. } => !is_chat,
+            Content::Audio(_) | Content::Thinking { .. } | Content::RedactedThinking { .. } => false,
         }
-        Content::Image(_) | Content::Document(_) | Content::ToolCall { .. } => !is_chat,
-        Content::Audio(_) | Content::Thinking { .. } | Content::RedactedThinking { .. } => false,
     }
 }
 

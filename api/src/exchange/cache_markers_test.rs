@@ -61,9 +61,8 @@ fn a_client_whose_api_caches_unasked_gets_markers() {
     for backend in [ANTHROPIC, CONVERSE, INVOKE, VERTEX, OPENROUTER] {
         for client in [ChatCompletions, Responses, GenerateContent, Messages, CohereChat] {
             let body = conversation(client, "saBcDe");
-            let is_translated = backend.prepare(client, &body).unwrap().translated;
             let caches_unasked = ![Messages, CohereChat].contains(&client);
-            let expected = if is_translated && caches_unasked { "sce" } else { "" };
+            let expected = if caches_unasked { "sce" } else { "" };
             assert_eq!(marked(&backend.sent(client, &body)), expected, "{client:?} at {backend:?}");
         }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::adapt::adapt;
 use super::estimate::rough_input_tokens;
-use super::{Target, cache_markers, counting, dropped_hints, hints, stop_sequences};
+use super::{Target, cache_markers, counting, dropped_hints, forced_call, hints, stop_sequences};
 use crate::canonical::{Request, Retained};
 use crate::dialects::embeddings::{self, Encoding};
 use crate::dialects::{self, ChatFields, EncodeTarget, extensions, web_search};
@@ -104,6 +104,9 @@ pub(super) fn translate(
         let original_client = if peek.is_adapted { Wire::Converse } else { client };
         cache_markers::place(&mut request, original_client, wire, body, target);
         adapt(&mut request, wire, &rules, target.model)?;
+        if !is_intermediate && rules.accepts_forced_tools == Some(false) {
+            forced_call::relax(&mut request);
+        }
         if client == Wire::Messages && peek.stream {
             // Anthropic's first event reports the input tokens, so an estimate is kept in case the upstream's does not.
             request.retained.input_tokens = rough_input_tokens(&request);
@@ -141,6 +144,7 @@ pub(crate) fn apply_rules(
     rejected: Hints,
 ) -> Result<(), Untranslatable> {
     hints::remove_from_request(request, rejected);
+    request.max_output = request.max_output.map(|cap| cap.max(rules.min_cap.map_or(0, u64::from)));
     request.retained.stop_sequences = stop_sequences::take(&mut request.stop, wire, rules, rejected)?;
     web_search::apply_rules(request, rules)
 }

@@ -3,9 +3,11 @@
 //! A route can send a request to another model than the client named. The client cannot know which settings that model
 //! rejects, so the gateway corrects or removes them. A [`Fitting`] is the JSON body with pending edits.
 
-use super::{Additions, Target, hints, stop_sequences};
+use super::{Additions, Target, cache_markers, forced_call, hints, stop_sequences};
+use crate::canonical::Retained;
 use crate::dialects::fitting::Fitting;
 use crate::dialects::{anthropic_messages, openai_chat};
+use crate::edit::Draft;
 use crate::peek::Peek;
 use crate::wire::Wire;
 
@@ -14,8 +16,27 @@ pub(super) fn names_model(peek: &Peek, model: &str) -> bool {
     peek.written_model.strip_suffix(model).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
 }
 
+/// Fits a request in the format `wire`. `draft` has the edits to the client's body, `original`. Returns the fields that
+/// this added.
+pub(super) fn passthrough(
+    draft: &mut Draft,
+    retained: &mut Retained,
+    wire: Wire,
+    original: &[u8],
+    target: &Target<'_>,
+) -> Additions {
+    let cache_markers = wire == Wire::ChatCompletions && cache_markers::add_to_chat(draft, original, target);
+    let mut body = Fitting { draft, edits: target.edits, dropped: &mut retained.dropped };
+    if target.rules().accepts_forced_tools == Some(false) {
+        retained.expected_call = forced_call::relax_body(&mut body, wire);
+    }
+    let added = settings(&mut body, wire, target);
+    retained.stop_sequences = take_stop_sequences(&mut body, wire, target);
+    Additions { cache_markers, ..added }
+}
+
 /// Fits the settings of a body in the format `wire`. Returns the fields that this added.
-pub(super) fn settings(body: &mut Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
+fn settings(body: &mut Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
     let rules = target.rules();
     hints::remove_from_body(body, wire, target.rejected_hints());
     if wire == Wire::ChatCompletions {
@@ -36,14 +57,14 @@ pub(super) fn settings(body: &mut Fitting<'_>, wire: Wire, target: &Target<'_>) 
 
 /// Removes the stop sequences that the model does not take from a chat request, and returns those that the gateway must
 /// apply. The request stays as it is if the gateway cannot apply them, so that the provider decides.
-pub(super) fn take_stop_sequences(body: &mut Fitting<'_>, wire: Wire, target: &Target<'_>) -> Vec<String> {
+fn take_stop_sequences(body: &mut Fitting<'_>, wire: Wire, target: &Target<'_>) -> Vec<String> {
     if wire != Wire::ChatCompletions || body.is_set_by_operator("stop") {
         return Vec::new();
     }
     // `stop` is a list or a single string.
     let written = body.read(&["stop"]).or_else(|| body.read(&["stop"]).map(|one: String| vec![one]));
     let Some(mut stop) = written else { return Vec::new() };
-    // To apply stop sequences, the gateway translates the response, which works only for one choice and no audio.
+    // The gateway edits only the text of one choice.
     if body.read::<u64>(&["n"]).is_some_and(|choices| choices > 1) || body.json(&["audio"]).is_some() {
         return Vec::new();
     }

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use crate::canonical::{ExtensionKind, Reasoning, Request};
 use crate::dialects::fitting::{self, Fitting};
 use crate::dropped;
-use crate::edit::Draft;
+use crate::edit::{Draft, Splice};
 use crate::endpoint::Endpoint;
 use crate::error::ApiError;
 use crate::model_rules::{Hint, Hints};
+use crate::scan;
 use crate::wire::Wire;
 
 /// The words with which providers say that they do not take a field at all, in lower case.
@@ -41,7 +42,11 @@ const MAX_MESSAGE_BYTES: usize = 2_048;
 pub fn hints_in(endpoint: Endpoint, body: &Bytes, hints: Hints) -> Hints {
     let draft = Draft::read(body.clone());
     let is_set = |path: &String| fitting::json_at(&draft, &path.split('.').collect::<Vec<_>>()).is_some();
-    hints.iter().filter(|hint| paths(*hint, Wire::of(endpoint)).iter().any(is_set)).collect()
+    let has_strict = || draft.value("tools").is_some_and(|tools| without_strict(&tools).is_some());
+    let has = |hint: &Hint| {
+        if *hint == Hint::Strict { has_strict() } else { paths(*hint, Wire::of(endpoint)).iter().any(is_set) }
+    };
+    hints.iter().filter(has).collect()
 }
 
 /// Returns the hints in `sent` that the upstream's error names as unsupported.
@@ -78,6 +83,7 @@ pub(super) fn remove_from_request(request: &mut Request, hints: Hints) {
             Hint::User => request.user = None,
             Hint::ParallelToolCalls => request.parallel_tool_calls = None,
             Hint::ReasoningEffort => request.reasoning = Reasoning::default(),
+            Hint::Strict => request.tools.iter_mut().for_each(|tool| tool.strict = None),
             Hint::PromptCacheKey | Hint::PromptCacheRetention => {
                 let field = ExtensionKind::Field(hint.name());
                 for extension in request.extensions.extract_if(.., |extension| extension.kind == field) {
@@ -98,11 +104,28 @@ pub(super) fn remove_from_request(request: &mut Request, hints: Hints) {
 
 /// Removes `hints` from a body that is not translated, and reports them.
 pub(super) fn remove_from_body(body: &mut Fitting<'_>, wire: Wire, hints: Hints) {
-    for hint in hints.iter().filter(|hint| *hint != Hint::Stop) {
+    if hints.contains(Hint::Strict)
+        && !body.is_set_by_operator("tools")
+        && let Some(tools) = body.json(&["tools"]).and_then(|tools| without_strict(&tools))
+    {
+        body.draft.set("tools", tools);
+        body.dropped.hint("tools[].strict");
+    }
+    for hint in hints.iter().filter(|hint| !matches!(hint, Hint::Stop | Hint::Strict)) {
         for path in paths(hint, wire) {
             body.remove(&path.split('.').collect::<Vec<_>>(), hint.name());
         }
     }
+}
+
+/// Removes `strict` from a list of tools. Returns `None` if none has it.
+fn without_strict(tools: &Bytes) -> Option<Bytes> {
+    let mut splice = Splice::new(tools);
+    for tool in scan::elements(tools) {
+        let definition = scan::member(tool, "function").unwrap_or(tool);
+        splice.retain(scan::members(definition), |_, member| !member.is("strict"));
+    }
+    splice.changed()
 }
 
 /// The paths at which a body in the format `wire` may have a hint. Their members are joined by dots.

@@ -6,12 +6,14 @@ mod additions;
 mod billing_line;
 mod body_buffer;
 mod cache_markers;
+pub mod carried_state;
 mod client_stream;
 mod counting;
 mod dropped_hints;
 mod encode;
 mod estimate;
 mod fit;
+mod forced_call;
 mod foreign;
 mod hints;
 mod image_history;
@@ -34,6 +36,7 @@ pub use adapter::{Adapter, ResponseAdapter};
 pub use additions::Additions;
 pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
+pub use forced_call::forces_call;
 pub use hints::hints_in;
 pub use prepare::{
     ApiSupport, Target, UpstreamRequest, belongs_to, can_be_gathered, enforced_client_cap, prepare,
@@ -56,6 +59,8 @@ mod bodies_test;
 #[cfg(test)]
 mod cache_markers_test;
 #[cfg(test)]
+mod carried_state_test;
+#[cfg(test)]
 mod cohere_test;
 #[cfg(test)]
 mod compaction_test;
@@ -67,6 +72,8 @@ mod embeddings_test;
 mod envoy_fields_test;
 #[cfg(test)]
 mod fit_test;
+#[cfg(test)]
+mod forced_call_test;
 #[cfg(test)]
 mod gemini_test;
 #[cfg(test)]
@@ -95,3 +102,5 @@ mod subrequests_test;
 mod tool_history_test;
 #[cfg(test)]
 mod translation_test;
+#[cfg(test)]
+mod whole_answers_test;

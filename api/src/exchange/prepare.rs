@@ -16,12 +16,11 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use super::encode::{Encoded, encode_body};
 use super::output_cap::{cap_output, default_cap_field, is_for_agent};
 use super::wire_choice::upstream_wire;
-use super::{Additions, ResponseContext, billing_line, fit, foreign};
+use super::{Additions, ResponseContext, billing_line, carried_state, fit, foreign, turn_order};
 use crate::bound::media::MediaRequest;
 use crate::canonical::Retained;
 use crate::dialects::anthropic_messages::{NO_THREADS, default_max_tokens};
 use crate::dialects::embeddings::Encoding;
-use crate::dialects::fitting::Fitting;
 use crate::dialects::{ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay, openai_chat};
 use crate::edit::{BodyEdits, Draft, Segments};
 use crate::endpoint::{Dialect, Endpoint, Schema};
@@ -177,8 +176,6 @@ pub fn prepare(
     }
     let added = conversion.add_gateway_fields(&mut draft, &mut retained);
 
-    // The gateway applies stop sequences by translating the response.
-    let translates_response = is_translated || !retained.stop_sequences.is_empty();
     let response_context = ResponseContext::new(client, wire, peek.wants_usage)
         .with_retained(retained)
         .with_encoding(encoding)
@@ -190,7 +187,7 @@ pub fn prepare(
         path: (provider.path)(&address)?,
         headers: (provider.headers)(forwarded_headers),
         body: draft.finish(),
-        translated: translates_response,
+        translated: is_translated,
         response_context,
         may_fall_back_to_chat: matches!(wire, Wire::Responses | Wire::Compact),
         added,
@@ -268,12 +265,18 @@ impl Conversion<'_> {
                 ..added_by_translation(wire, peek, fields)
             }
         } else if self.is_fitted {
-            fit_passthrough(draft, retained, wire, target)
+            fit::passthrough(draft, retained, wire, body, target)
         } else {
             Additions { cache_markers: retained.has_added_markers, ..Additions::NONE }
         };
         if self.is_fitted {
             added.hints = Hints::ALL.without(target.rejected_hints());
+        }
+        if self.is_fitted
+            && wire == Wire::ChatCompletions
+            && target.rules().accepts_user_after_tool == Some(false)
+        {
+            turn_order::acknowledge_results(draft);
         }
         // Gemini rejects earlier tool calls that have no thought signature, so they get a placeholder.
         if !self.is_encoded() && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
@@ -285,14 +288,6 @@ impl Conversion<'_> {
         }
         added
     }
-}
-
-/// Corrects the settings of an untranslated body for the model. Returns the fields that this added.
-fn fit_passthrough(draft: &mut Draft, retained: &mut Retained, wire: Wire, target: &Target<'_>) -> Additions {
-    let mut body = Fitting { draft, edits: target.edits, dropped: &mut retained.dropped };
-    let added = fit::settings(&mut body, wire, target);
-    retained.stop_sequences = fit::take_stop_sequences(&mut body, wire, target);
-    added
 }
 
 /// Requests usage and writes the gateway's output cap. Returns the fields that this added.
@@ -346,6 +341,9 @@ fn passthrough_draft(
         && target.rules().is(Family::OpenAi)
     {
         items::remove_foreign(&mut draft, body);
+    }
+    if wire == Wire::GenerateContent && target.rules().needs_signatures == Some(true) {
+        carried_state::sign_for_gemini(&mut draft);
     }
     Ok(draft)
 }

@@ -12,16 +12,57 @@ use crate::failure::{CONTEXT_OVERFLOW, OVERFLOW_MESSAGES, PROMPT_TOO_LONG, is_ov
 /// The max number of characters of a non-JSON error body that are passed to the client.
 const EXCERPT_CHARS: usize = 400;
 
-/// Corrects the status of an error about the provider account. A spend limit becomes 402, and Gemini's 400 for an
-/// invalid API key becomes 401.
+/// How a message about a rejected key starts, in lower case. A caller's text can appear later in a message, and must
+/// not pause the key for everybody.
+const BAD_KEY: [&str; 6] = [
+    "incorrect api key", // xAI
+    "api key not valid", // Google
+    "api key expired",   // Google
+    "api key not found", // Google
+    "invalid api key",
+    "authentication failed: please make sure your api key is valid", // Bedrock
+];
+/// The words for a model that the provider does not have, where the status is not 404.
+const NO_SUCH_MODEL: [&str; 9] = [
+    "model identifier is invalid", // Bedrock
+    "reached the end of its life", // Bedrock
+    "is not a valid model id",     // OpenRouter
+    "has been decommissioned",     // Groq
+    "model not exist",             // DeepSeek
+    "invalid model",               // Mistral, Perplexity
+    "model not found",             // xAI
+    "unknown model",
+    "model_not_found",
+];
+
+/// The status that an error means, where providers differ: 402 for a spend limit, 401 for a rejected key, and 404 for a
+/// model that does not exist.
 pub fn effective_status(status: StatusCode, body: &[u8]) -> StatusCode {
-    if status.is_client_error() && ApiError::from_response(status, body).is_account_limit() {
+    if !status.is_client_error() {
+        return status;
+    }
+    let error = ApiError::from_response(status, body);
+    let message = error.message.to_ascii_lowercase();
+    let has_code = |code: &str| error.code.as_deref() == Some(code);
+    if error.is_account_limit() {
         StatusCode::PAYMENT_REQUIRED
-    } else if status == StatusCode::BAD_REQUEST && memmem::find(body, b"API_KEY_INVALID").is_some() {
+    } else if BAD_KEY.iter().any(|start| message.starts_with(start))
+        || has_code("invalid_api_key")
+        || has_bad_key_reason(body)
+    {
         StatusCode::UNAUTHORIZED
+    } else if matches!(status.as_u16(), 400 | 410 | 422)
+        && NO_SUCH_MODEL.iter().any(|words| message.contains(words) || has_code(words))
+    {
+        StatusCode::NOT_FOUND
     } else {
         status
     }
+}
+
+/// Whether one of Google's errors has the reason `API_KEY_INVALID`. In a message, the quotes would be escaped.
+fn has_bad_key_reason(body: &[u8]) -> bool {
+    memmem::find(body, b"\"API_KEY_INVALID\"").is_some()
 }
 
 /// Whether an error body, message or code says that the prompt exceeds the model's context window.

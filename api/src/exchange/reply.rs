@@ -12,6 +12,7 @@ use bytes::Bytes;
 pub use self::context::ResponseContext;
 use super::body_buffer::BodyBuffer;
 use super::client_stream::ClientStream;
+use super::stop_sequences::chat::StreamEditor;
 use super::translation::TranslatedStream;
 use crate::canonical::{StopReason, Usage};
 use crate::dropped::Dropped;
@@ -48,6 +49,8 @@ pub struct ResponseProcessor {
     body: BodyState,
     /// Encodes the output as a JSON array, if the client requested that.
     list: Option<JsonList>,
+    /// Applies stop sequences to a stream that is not translated.
+    stop_editor: Option<Box<StreamEditor>>,
     stats: ResponseStats,
     /// The response to the client has ended, so nothing more may be sent.
     finished: bool,
@@ -151,17 +154,20 @@ impl ResponseProcessor {
         self.close(out);
     }
 
-    /// Calls `write` and converts its events to JSON array elements if the client requested that format.
+    /// Calls `write`, and applies stop sequences to its events or converts them to JSON array elements, as needed.
     fn write_framed(
         &mut self,
         out: &mut Vec<Bytes>,
         write: impl FnOnce(&mut Self, &mut Vec<Bytes>) -> Result<(), Malformed>,
     ) -> Result<(), Malformed> {
-        if self.list.is_none() {
+        if self.list.is_none() && self.stop_editor.is_none() {
             return write(self, out);
         }
         let mut events = Vec::new();
         let written = write(self, &mut events);
+        if let Some(editor) = &mut self.stop_editor {
+            return events.iter().try_for_each(|bytes| editor.feed(bytes, out)).and(written);
+        }
         let converted = self.list.as_mut().map_or(Ok(()), |list| list.extend(&events, out));
         written.and(converted)
     }
@@ -227,7 +233,7 @@ impl ResponseProcessor {
             }
             BodyState::Gather(gather) => {
                 let body = gather.finish(&mut self.stats)?;
-                out.push(self.context.translate_gathered(body)?);
+                out.push(self.context.translate_gathered(body, &mut self.stats)?);
             }
             BodyState::Stream(stream) => stream.finish(&mut self.stats, out)?,
             BodyState::Translate(stream) => stream.finish(&mut self.stats, out)?,
@@ -259,7 +265,9 @@ impl ResponseProcessor {
                     gather.truncate(usage, &mut self.stats).and_then(|()| gather.finish(&mut self.stats));
                 // The provider's final usage has not arrived, so the response must not count as complete.
                 self.stats.complete = false;
-                out.extend(truncated.and_then(|body| self.context.translate_gathered(body)).ok());
+                out.extend(
+                    truncated.and_then(|body| self.context.translate_gathered(body, &mut self.stats)).ok(),
+                );
             }
             BodyState::Stream(stream) => {
                 out.push(stream.observer().truncation_events(usage, StopReason::MaxTokens, &self.stats));

@@ -3,6 +3,8 @@
 //! The model keeps generating after a match. The gateway hides that output but reads it to the end, because only then
 //! does the provider report what it bills.
 
+pub(super) mod chat;
+
 use crate::canonical::{Block, Event, Reply, Stop, StopReason};
 use crate::error::Untranslatable;
 use crate::model_rules::{Family, Hint, Hints, ModelRules};
@@ -56,6 +58,8 @@ pub(super) fn apply(sequences: &[String], reply: &mut Reply) {
         text.truncate(start);
         reply.blocks.truncate(index + 1);
         reply.stop = stopped_by(sequence);
+        let text_bytes: usize = reply.texts().map(str::len).sum();
+        reply.citations.retain(|citation| citation.bytes.end <= text_bytes);
         remove_last_logprobs(reply, removed_bytes);
         return;
     }
@@ -91,22 +95,23 @@ impl StopFilter {
                 emit(&event);
             }
         } else if let Event::Text(text) = event {
-            self.push_text(sequences, &text, emit);
+            emit_text(self.pass_text(sequences, Some(&text)), emit);
         } else {
             // Usage and logprobs can arrive between two pieces of one text.
             if !matches!(event, Event::Usage(_) | Event::Logprobs(_)) {
-                self.release(self.held.len(), emit);
+                emit_text(std::mem::take(&mut self.held), emit);
             }
             emit(&event);
         }
     }
 
-    fn push_text(&mut self, sequences: &[String], text: &str, emit: &mut impl FnMut(&Event)) {
-        self.held.push_str(text);
+    /// Adds the next piece of text, and returns what the client can get of the text so far.
+    fn pass_text(&mut self, sequences: &[String], text: Option<&str>) -> String {
+        self.held.push_str(text.unwrap_or_default());
         if let Some((start, sequence)) = first_match(sequences, &self.held) {
             self.matched = Some(sequence.to_owned());
             self.held.truncate(start);
-            return self.release(start, emit);
+            return std::mem::take(&mut self.held);
         }
         // An ending that could be the start of a sequence is held back. For the sequence `END`, the text `the EN`
         // releases `the ` and holds `EN`.
@@ -116,14 +121,13 @@ impl StopFilter {
             rest.is_some_and(|rest| sequences.iter().any(|sequence| sequence.starts_with(rest)))
         };
         let safe_bytes = (earliest..self.held.len()).find(may_begin_sequence).unwrap_or(self.held.len());
-        self.release(safe_bytes, emit);
+        self.held.drain(..safe_bytes).collect()
     }
+}
 
-    /// Emits the first `bytes` of the held text.
-    fn release(&mut self, bytes: usize, emit: &mut impl FnMut(&Event)) {
-        if bytes > 0 {
-            emit(&Event::Text(self.held.drain(..bytes).collect()));
-        }
+fn emit_text(text: String, emit: &mut impl FnMut(&Event)) {
+    if !text.is_empty() {
+        emit(&Event::Text(text));
     }
 }
 

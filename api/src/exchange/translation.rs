@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::forced_call::{self, CallWatch};
 use super::stop_sequences::StopFilter;
 use super::unquote::Unquoter;
 use crate::canonical::{Event, Retained, Stop, StopReason, Usage};
@@ -37,6 +38,7 @@ pub(super) struct TranslatedStream {
     /// Removes the quotes and escapes of a text that the upstream had to generate as a JSON string.
     unquoter: Unquoter,
     stop_filter: StopFilter,
+    call_watch: Option<CallWatch>,
 }
 
 impl TranslatedStream {
@@ -59,6 +61,7 @@ impl TranslatedStream {
             retained: Arc::clone(&options.retained),
             unquoter: Unquoter::default(),
             stop_filter: StopFilter::default(),
+            call_watch: options.retained.expected_call.clone().map(CallWatch::new),
         })
     }
 
@@ -96,7 +99,8 @@ impl TranslatedStream {
         // A failure to parse matters only if the stream has not already ended.
         last_event?;
         if self.stopped && self.is_end_optional() {
-            out.push(self.write([Event::Ended]));
+            let end = self.require_call(Event::Ended, stats);
+            out.push(self.write(end));
             stats.complete = true;
             return Ok(());
         }
@@ -159,17 +163,33 @@ impl TranslatedStream {
             let output_bytes_before = stats.output_bytes;
             // The buffer is moved out, so that encoding can borrow `self`.
             let mut events = std::mem::take(&mut self.events);
-            for mut event in events.drain(..) {
+            let usage_before = stats.usage;
+            for event in events.drain(..) {
                 self.stopped |= matches!(event, Event::Stopped(_));
                 record_event(&event, stats);
+                let Some(mut event) = self.require_call(event, stats) else { continue };
                 self.adapt_for_client(&mut event);
                 self.encode(event, text);
             }
             self.events = events;
+            stats.record_usage_of_failure(usage_before);
             // An upstream event counts as output if `record_event` added to `output_bytes` for it.
             stats.output_events += u64::from(stats.output_bytes > output_bytes_before);
         }
         Ok(())
+    }
+
+    /// Turns the end of a response that lacks its forced call into a failure. That waits for the terminal event, so that
+    /// the usage is still read.
+    fn require_call(&mut self, event: Event, stats: &mut ResponseStats) -> Option<Event> {
+        let Some(watch) = &mut self.call_watch else { return Some(event) };
+        watch.observe(&event);
+        if watch.is_missing && event == Event::Ended {
+            stats.fail(forced_call::missing_call);
+            return Some(Event::Failed(forced_call::missing_call()));
+        }
+        let is_false_end = watch.is_missing && matches!(event, Event::Stopped(_));
+        (!is_false_end).then_some(event)
     }
 
     /// Fills in what the upstream omitted, undoes the adaptations of the request, and rewords errors for the client.

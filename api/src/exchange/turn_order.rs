@@ -2,7 +2,11 @@
 //!
 //! Invariant: once a turn's tool calls have their results, no later turn changes how it is translated.
 
+use bytes::Bytes;
+
 use crate::canonical::{Content, Part, Role, Turn};
+use crate::edit::{Draft, Splice};
+use crate::scan;
 
 /// Puts all results of a turn's tool calls in one turn directly after it. Any messages that came in between, such as
 /// system reminders, are moved after the results. Otherwise OpenAI returns "An assistant message with 'tool_calls' must
@@ -53,6 +57,24 @@ fn insert_results(turns: &mut Vec<Turn>, position: usize, mut turn: Turn) {
 
 const fn is_result(part: &Part) -> bool {
     matches!(part.content, Content::ToolResult { .. })
+}
+
+/// Inserts an assistant message between a tool result and a user message of a chat request. Mistral would respond with
+/// "Unexpected role 'user' after role 'tool'".
+pub(super) fn acknowledge_results(draft: &mut Draft) {
+    let messages = draft.value("messages").unwrap_or_default();
+    let mut splice = Splice::new(&messages);
+    let mut follows_result = false;
+    for message in scan::elements(&messages) {
+        let role = scan::member(message, "role").unwrap_or_default();
+        if follows_result && role == b"\"user\"" {
+            splice.replace(&message[..0], Bytes::from_static(br#"{"role":"assistant","content":"OK."},"#));
+        }
+        follows_result = role == b"\"tool\"";
+    }
+    if let Some(messages) = splice.changed() {
+        draft.set("messages", messages);
+    }
 }
 
 /// Moves images out of tool results, to the end of the same turn.

@@ -112,8 +112,10 @@ impl PassthroughStream {
         while let Some(event) = self.splitter.next(chunk, &mut event_end)? {
             // After a failure, events are still metered, but none is forwarded.
             let had_failed = self.last_action == EventAction::Fail;
+            let usage_before = stats.usage;
             let action =
                 if event.data.is_empty() { EventAction::Pass } else { self.observer.observe(&event, stats) };
+            stats.record_usage_of_failure(usage_before);
             self.last_action = if had_failed { EventAction::Fail } else { action };
             // `pending` has the part of this event that arrived in earlier chunks.
             match self.last_action {

@@ -4,8 +4,11 @@
 //! PriceLists `imported-1`, `imported-2` and so on. [`update`] merges a new import into these lists, and returns the
 //! manifests to apply. A scheduled import *holds back* implausible changes, and lists them in an annotation.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
+use super::claims::Claims;
 use super::{Catalog, Changes, Import, MODELS, Vendor};
 use crate::schema::parse_unix_day;
 
@@ -14,6 +17,8 @@ pub const MAX_SOURCE_BYTES: usize = 64 << 20;
 /// The maximum number of entries that the PriceList schema allows.
 const MAX_LIST_ENTRIES: usize = 1_024;
 const IMPORTED_PREFIX: &str = "imported-";
+/// The lists with imported rules and shutdown dates. Release 0.3.0 rejects those, so they are apart from the prices.
+const RULES_PREFIX: &str = "imported-rules-";
 /// The annotation with the day of the import that wrote a list.
 const IMPORTED_ON: &str = "tollgate.dev/imported-on";
 /// The annotation with the changes that the last scheduled import has held back, one on each line.
@@ -53,6 +58,15 @@ pub struct Update {
     pub changes: Changes,
     /// One line for each change that it does not apply.
     pub held_back: Vec<String>,
+    /// The lists to store, as YAML. `None` if the stored ones stay.
+    pub manifests: Option<String>,
+}
+
+/// What an import of rules and shutdown dates would do.
+#[derive(Debug, Default)]
+pub struct RulesUpdate {
+    /// One line for each entry that it adds or removes.
+    pub changes: Vec<String>,
     /// The lists to store, as YAML. `None` if the stored ones stay.
     pub manifests: Option<String>,
 }
@@ -118,6 +132,42 @@ pub fn update(
     }
     let manifests = (!is_current).then(|| manifests(catalog, lists, &annotations, max_list_bytes));
     Update { changes, held_back, manifests }
+}
+
+/// Replaces the rules and shutdown dates of earlier imports with those in `source`, which is LiteLLM's JSON.
+pub fn update_rules(
+    source: &[u8],
+    lists: &[StoredList],
+    max_list_bytes: usize,
+) -> Result<RulesUpdate, String> {
+    let entries = Claims::read(&String::from_utf8_lossy(source))?.changed_entries();
+    let name = |index: usize| format!("{RULES_PREFIX}{}", index + 1);
+    let is_own = |list: &&StoredList| list.local_name().is_some_and(|name| name.starts_with(RULES_PREFIX));
+    let own: Vec<_> = lists.iter().filter(is_own).collect();
+    if let Some(list) = own.iter().find(|list| !list.has_layer("Catalog")) {
+        return Err(format!(
+            "PriceList default/{} exists without `layer: Catalog`; rename it first",
+            list.name
+        ));
+    }
+    let stored = own.iter().filter_map(|list| list.object["spec"]["prices"].as_array()).flatten();
+    let stored: BTreeSet<String> =
+        stored.map(Value::to_string).filter(|entry| entry.contains("\"vendor\"")).collect();
+    let new: BTreeSet<String> = entries.iter().map(Value::to_string).collect();
+    let added = new.difference(&stored).map(|entry| format!("set {entry}"));
+    let changes: Vec<String> =
+        added.chain(stored.difference(&new).map(|entry| format!("unset {entry}"))).collect();
+    if changes.is_empty() {
+        return Ok(RulesUpdate { changes, manifests: None });
+    }
+
+    let mut parts = split(new.into_iter().map(|entry| vec![entry]).collect(), max_list_bytes);
+    parts.resize(parts.len().max(own.len()), vec![NEUTRAL_ENTRY.to_owned()]);
+    let documents = parts
+        .iter()
+        .enumerate()
+        .map(|(index, part)| manifest(&json!({"name": name(index)}), "Catalog", part));
+    Ok(RulesUpdate { changes, manifests: Some(documents.collect()) })
 }
 
 /// The day of the newest prices: those of the last import, or the built-in ones.

@@ -72,14 +72,8 @@ const TIER_SUFFIXES: [(&str, &str); 5] = [
 
 /// Converts all models that name their provider.
 pub(super) fn read(all: &Map<String, Value>) -> Import {
-    let rank = |model: &Value| PROVIDERS.iter().position(|(name, _)| model["litellm_provider"] == *name);
-    let mut models: Vec<_> = all.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
-    // The first model with a given name wins, so the models are read in the order of `PROVIDERS`.
-    models.sort_by_key(|(_, model)| rank(model));
     let mut import = Import::default();
-    for (key, model) in models {
-        let preset = || Vendor::of_preset(model["litellm_provider"].as_str()?);
-        let vendor = rank(model).map(|index| PROVIDERS[index].1).or_else(preset);
+    for (vendor, key, model) in by_vendor(all) {
         import.add(vendor, |vendor| {
             let name = model_name(key, model);
             let mut entry = read_entry(vendor, name, model)?.for_vendor(vendor, name);
@@ -90,6 +84,18 @@ pub(super) fn read(all: &Map<String, Value>) -> Import {
         });
     }
     import
+}
+
+/// The vendor, key and data of each model that names its provider. The first model with a given name wins, so they are
+/// in the order of `PROVIDERS`.
+pub(super) fn by_vendor(all: &Map<String, Value>) -> impl Iterator<Item = (Option<Vendor>, &str, &Value)> {
+    let rank = |model: &Value| PROVIDERS.iter().position(|(name, _)| model["litellm_provider"] == *name);
+    let mut models: Vec<_> = all.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
+    models.sort_by_key(|(_, model)| rank(model));
+    models.into_iter().map(move |(key, model)| {
+        let preset = || Vendor::of_preset(model["litellm_provider"].as_str()?);
+        (rank(model).map(|index| PROVIDERS[index].1).or_else(preset), key.as_str(), model)
+    })
 }
 
 /// The regions with their own prices for the model `name`, each with its factor on the prices under `key`.
@@ -115,7 +121,7 @@ fn surcharges(all: &Map<String, Value>, vendor: Vendor, key: &str, name: &str) -
 }
 
 /// The model's name, which is its key without a leading provider: `azure/gpt-4o` gives `gpt-4o`.
-fn model_name<'k>(key: &'k str, model: &Value) -> &'k str {
+pub(super) fn model_name<'k>(key: &'k str, model: &Value) -> &'k str {
     if let Some((prefix, name)) = key.split_once('/')
         && model["litellm_provider"].as_str().is_some_and(|provider| provider.starts_with(prefix))
     {

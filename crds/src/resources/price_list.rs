@@ -72,7 +72,7 @@ pub(crate) enum PriceLayer {
     {"rule": "!(has(self.backends) && has(self.provider))", "message": "backends and provider are mutually exclusive"},
     {"rule": "!has(self.vendor) || !(has(self.backends) || has(self.provider))", "message": "vendor cannot be combined with backends or provider"},
     {
-        "rule": "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens) || has(self.rules) || has(self.rulesOf))",
+        "rule": "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens) || has(self.rules) || has(self.rulesOf) || has(self.shutdownDate) || has(self.halfPriceBatches) || has(self.discountedWindows) || has(self.previewSearchPercent))",
         "message": "perMillionTokens or perRequest is required",
     },
     {
@@ -136,6 +136,17 @@ pub(crate) struct PriceEntry {
     /// reasoning, a reservation can start small and grow. With Continues, Tollgate reads the rest of an abandoned
     /// response to record its usage. If not set, Tollgate reads the rest when a budget limits the output.
     pub(crate) on_disconnect: Option<OnDisconnect>,
+    /// The day on which the provider shuts the models down (YYYY-MM-DD). Routes to them get a warning 60 days before.
+    pub(crate) shutdown_date: Option<DateText>,
+    /// Whether a batch costs half, if the price has no service tier `batch`. Defaults to false.
+    pub(crate) half_price_batches: Option<bool>,
+    /// Whether OpenAI's discounted completion windows apply, if the price has no service tier for them. Defaults to
+    /// false.
+    pub(crate) discounted_windows: Option<bool>,
+    /// What a search with OpenAI's `web_search_preview` costs, as a percentage of the catalog's `webSearch` fee.
+    /// Defaults to 100.
+    #[schemars(range(min = 100, max = 10_000))]
+    pub(crate) preview_search_percent: Option<u16>,
     /// How many tokens an input image costs.
     pub(crate) image_tokens: Option<ImageTokens>,
     /// What the models accept in a request. These rules take precedence over the built-in ones.

@@ -78,11 +78,20 @@ impl Backend {
         TermValue::new(if is_regional { "regional" } else { self.price_region.tier() })
     }
 
-    /// If the backend's host belongs to a provider that has shut down, returns the preset's name and the closing date.
-    pub fn closed_preset(&self) -> Option<(&'static str, &'static str)> {
+    /// A warning, if the service of the backend's preset has closed.
+    pub fn closed_preset_warning(&self) -> Option<String> {
         let Endpoint::Host { host, .. } = self.endpoints.first()? else { return None };
         let provider = crate::providers::at_host(host)?;
-        Some((provider.name(), provider.closed_on()?))
+        let day = provider.closed_on()?;
+        Some(format!("the backend {} uses {}, whose service closed on {day}", self.name, provider.name()))
+    }
+
+    /// The backend's path for an operation, given the one that its API usually has. Perplexity serves only Sonar's chat
+    /// without `/v1` (perplexityai 0.46).
+    pub fn operation_path(&self, path: String) -> String {
+        let lacks_version = self.preset == Some("perplexity")
+            && self.prefix.as_deref().is_some_and(|prefix| prefix.trim_matches('/').is_empty());
+        if lacks_version && path != "/chat/completions" { format!("/v1{path}") } else { path }
     }
 
     /// Whether the backend is Gemini on Vertex AI, in a project or in express mode. Express mode uses an API key

@@ -80,8 +80,9 @@ pub use policy::{Caller, Destination, Policy};
 pub use probes::Probe;
 pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
-    BudgetRequest, BudgetTable, Capacity, Claim, CompiledBudget, FoundPrice, ModelFacts, NO_SESSION,
-    Objective, OwnPrices, Price, PriceOrigin, PriceTable, Quota, ReservationMode, TemporaryOverride, is_pool,
+    BudgetRequest, BudgetTable, Capacity, Claim, CompiledBudget, FoundPrice, ModelFacts, ModelUse,
+    NO_SESSION, Objective, OwnPrices, Price, PriceOrigin, PriceTable, Quota, ReservationMode, Retirement,
+    TemporaryOverride, is_pool,
 };
 pub use references::ReferenceSet;
 pub use roles::{AdminToken, AdminTokenTable, Grant, Role};

@@ -1664,6 +1664,12 @@ spec:
                       minLength: 1
                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                       type: string
+                    discountedWindows:
+                      description: "Whether OpenAI's discounted completion windows apply, if the price has no service tier for them. Defaults to false."
+                      type: boolean
+                    halfPriceBatches:
+                      description: "Whether a batch costs half, if the price has no service tier `batch`. Defaults to false."
+                      type: boolean
                     hiddenReasoning:
                       description: Whether the model can bill reasoning that it does not stream. Defaults to true.
                       type: boolean
@@ -1879,6 +1885,12 @@ spec:
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                       type: object
+                    previewSearchPercent:
+                      description: "What a search with OpenAI's `web_search_preview` costs, as a percentage of the catalog's `webSearch` fee. Defaults to 100."
+                      format: int32
+                      maximum: 10000
+                      minimum: 100
+                      type: integer
                     provider:
                       description: Restricts the entry to backends with this API schema. Defaults to all schemas.
                       enum:
@@ -1896,6 +1908,9 @@ spec:
                     rules:
                       description: What the models accept in a request. These rules take precedence over the built-in ones.
                       properties:
+                        acceptsForcedTools:
+                          description: "Whether a tool call can be forced. If not, the model is asked for the call, and a response without it is an error. Defaults to true."
+                          type: boolean
                         acceptsImageDetail:
                           description: Whether a Gemini model accepts a resolution for each image. Defaults to false.
                           type: boolean
@@ -1904,6 +1919,9 @@ spec:
                           type: boolean
                         acceptsPrefill:
                           description: Whether a conversation may end with an assistant message. Defaults to true.
+                          type: boolean
+                        acceptsUserAfterTool:
+                          description: Whether a user message may directly follow a tool result in Chat Completions. Defaults to true.
                           type: boolean
                         api:
                           description: "Which of OpenAI's two APIs serves the model. Defaults to Any."
@@ -1966,6 +1984,12 @@ spec:
                           maximum: 255
                           minimum: 0
                           type: integer
+                        minCap:
+                          description: The lowest output cap that the model accepts. A translated request with a lower one gets this. Defaults to 1.
+                          format: int64
+                          maximum: 255
+                          minimum: 1
+                          type: integer
                         needsCacheMarkers:
                           description: "Whether the model caches a prompt only up to a marker, so that the gateway adds markers. Defaults to false."
                           type: boolean
@@ -1986,7 +2010,7 @@ spec:
                           description: "Whether a model that accepts the effort `none` reasons if the request has no effort. Defaults to false."
                           type: boolean
                         rejectedFields:
-                          description: "The optional fields that the model rejects, by their names in Chat Completions. They are dropped and reported, except `stop`, which the gateway applies itself. At most 18."
+                          description: "The optional fields that the model rejects, by their names in Chat Completions. They are dropped and reported, except `stop`, which the gateway applies itself. `strict` is that of tools. At most 19."
                           items:
                             description: "An optional request field that a model can do without, by its name in Chat Completions."
                             enum:
@@ -2008,8 +2032,9 @@ spec:
                             - prompt_cache_key
                             - prompt_cache_options
                             - prompt_cache_retention
+                            - strict
                             type: string
-                          maxItems: 18
+                          maxItems: 19
                           type: array
                         samplers:
                           description: Which sampling parameters the model accepts. Defaults to All.
@@ -2284,6 +2309,10 @@ spec:
                       x-kubernetes-list-map-keys:
                       - name
                       x-kubernetes-list-type: map
+                    shutdownDate:
+                      description: "The day on which the provider shuts the models down (YYYY-MM-DD). Routes to them get a warning 60 days before."
+                      pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}$"
+                      type: string
                     tiers:
                       description: "Prices for requests with long inputs, in ascending order of length. A tier applies to all tokens of the request. At most 16."
                       items:
@@ -2448,7 +2477,7 @@ spec:
                   - message: vendor cannot be combined with backends or provider
                     rule: "!has(self.vendor) || !(has(self.backends) || has(self.provider))"
                   - message: perMillionTokens or perRequest is required
-                    rule: "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens) || has(self.rules) || has(self.rulesOf))"
+                    rule: "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens) || has(self.rules) || has(self.rulesOf) || has(self.shutdownDate) || has(self.halfPriceBatches) || has(self.discountedWindows) || has(self.previewSearchPercent))"
                   - message: "perMillionTokens.input is required, unless inherit is true"
                     rule: "!has(self.perMillionTokens) || has(self.perMillionTokens.input) || has(self.inherit) && self.inherit"
                 maxItems: 1024

@@ -240,7 +240,9 @@ impl World {
         let applied = self.global().groups().get(&id).map_or(0, |group| group.reports);
         let Log { quota_state, relay, .. } = self.log_mut(id);
         let group = quota_state.borrower().expect("a group's quota state is regional");
-        let Some(oldest) = group.pending_reports().find(|report| report.sequence > applied) else { return false };
+        let Some(oldest) = group.pending_reports().find(|report| report.sequence > applied) else {
+            return false;
+        };
         let is_new = oldest.sequence != relay.oldest_report;
         let is_overdue = !is_new && now_ms >= relay.oldest_report_since_ms + RESEND_MS;
         if is_new || is_overdue {

@@ -62,6 +62,7 @@ mod reply;
 mod requests;
 mod resources;
 mod retention;
+mod retirements;
 pub mod revocation;
 mod route;
 mod router;
@@ -143,6 +144,7 @@ pub struct Caches {
     discovery: sign_in::DiscoveryCache,
     callers: selection::CallerCache,
     readers: quoted_errors::Readers,
+    retirements: retirements::Cache,
 }
 
 /// Serves until the process exits. Blocks, so it needs a dedicated thread.
@@ -154,6 +156,9 @@ pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<(
     let router = router::new(Arc::clone(&admin));
     if let Some(schedule) = admin.price_imports.clone() {
         runtime.spawn(prices::run(Arc::clone(&admin), schedule));
+    }
+    if let Some(webhook) = admin.gateway.history.webhook.clone() {
+        runtime.spawn(retirements::announce(Arc::clone(&admin), webhook));
     }
     let handle = runtime.handle().clone();
     // This thread spreads and commits the key revocations that were made without a leader.

@@ -48,13 +48,19 @@ pub(super) async fn list(request: AdminRequest) -> JsonResult<ModelList> {
     let sees_all = request.principal.scope().is_none() && !request.headers.contains_key(KEY_HEADER);
     let is_url_configured = request.admin.client_port.url.is_some();
 
+    let retirements = if request.principal.scope().is_none() {
+        super::retirements::recent_warnings(&request.admin).await
+    } else {
+        Vec::new()
+    };
+
     let list = on_worker(&request, async move {
         let needs_key = anonymous.models().await.is_err();
         let listed = call.models().await;
         let refused = listed.as_ref().err().map(ToString::to_string);
         let listed = listed.unwrap_or_else(|_| if sees_all { all_models(&call) } else { Vec::new() });
         let models = listed.into_iter().map(|listed| model(&call, listed)).collect();
-        ModelList { url, is_url_configured, needs_key, refused, models }
+        ModelList { url, is_url_configured, needs_key, refused, models, retirements }
     });
     list.await.map(Json)
 }
@@ -212,6 +218,21 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
         "unavailable"
     };
 
+    // The model's requests go to the usable backends of the best priority, so the errors of the others are not its own.
+    let usable =
+        || candidates.iter().zip(&summaries).filter(|(_, summary)| backend_health::is_usable(summary));
+    let best = usable().map(|(candidate, _)| candidate.priority).min();
+    let serving =
+        usable().filter(|(candidate, _)| Some(candidate.priority) == best).map(|(_, summary)| *summary);
+    let serving = if best.is_some() { Summary::of_parts(serving) } else { combined };
+    let mut condition = backend_health::health(&Summary { state: combined.state, ..serving });
+    if combined.state > serving.state.max(State::Healthy) {
+        let is_fault = matches!(combined.reason, Some(Reason::Fault(_) | Reason::NoSuccess));
+        let reason =
+            if is_fault { Some("one of its backends fails") } else { combined.reason.map(Reason::text) };
+        condition.reason = reason.map(str::to_owned);
+    }
+
     Model {
         mode: details.mode.name().to_owned(),
         context_window: details.context_window,
@@ -222,7 +243,7 @@ fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Mo
             output: prices.output,
         }),
         health: health.to_owned(),
-        condition: backend_health::health(&combined),
+        condition,
         id,
     }
 }

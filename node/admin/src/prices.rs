@@ -33,6 +33,8 @@ pub struct Schedule {
     /// The URL of genai-prices' or LiteLLM's JSON. It may have a credential.
     pub url: String,
     pub interval: Duration,
+    /// Whether rules and shutdown dates are imported too.
+    pub with_rules: bool,
 }
 
 /// Why a scheduled import has changed nothing.
@@ -56,7 +58,7 @@ pub fn today() -> String {
 }
 
 /// Runs the schedule. A failed import changes nothing.
-pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval }: Schedule) {
+pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval, with_rules }: Schedule) {
     let mut due = Instant::now();
     let mut retry_delay = MIN_RETRY_DELAY;
     loop {
@@ -64,7 +66,7 @@ pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval }: Schedule)
         if Instant::now() < due || !*admin.is_serving.borrow() || !admin.gateway.member.node.is_leader() {
             continue;
         }
-        let failure = import(&admin, &url).await.err().map(|error| error.to_string());
+        let failure = import(&admin, &url, with_rules).await.err().map(|error| error.to_string());
         admin.exposure.price_import_failure.lock().clone_from(&failure);
         if let Some(reason) = failure {
             tracing::warn!("the scheduled price import failed, so the prices stay as they are: {reason}");
@@ -77,7 +79,7 @@ pub(super) async fn run(admin: Arc<Admin>, Schedule { url, interval }: Schedule)
     }
 }
 
-async fn import(admin: &Admin, url: &str) -> Result<(), ImportError> {
+async fn import(admin: &Admin, url: &str, with_rules: bool) -> Result<(), ImportError> {
     let download = timeout(DOWNLOAD_TIMEOUT, tollgate_upstream::download(url, MAX_SOURCE_BYTES)).await;
     let bytes = download.map_err(|_elapsed| ImportError::Timeout)?.map_err(ImportError::Download)?;
 
@@ -87,7 +89,13 @@ async fn import(admin: &Admin, url: &str) -> Result<(), ImportError> {
         let today = today();
         let new = Import::from_bytes(&bytes, &today).map_err(ImportError::Source)?.catalog;
         let stored = stored_lists(&view.resources);
-        Ok::<_, ImportError>(lists::update(new, &stored, Trust::PlausibleChanges, &today, MAX_LIST_BYTES))
+        let mut update = lists::update(new, &stored, Trust::PlausibleChanges, &today, MAX_LIST_BYTES);
+        if with_rules {
+            let rules = lists::update_rules(&bytes, &stored, MAX_LIST_BYTES).map_err(ImportError::Source)?;
+            update.manifests =
+                update.manifests.into_iter().chain(rules.manifests).reduce(|one, other| one + &other);
+        }
+        Ok::<_, ImportError>(update)
     };
     let Update { changes, held_back, manifests } = tokio::task::spawn_blocking(compare).await??;
     if let Some(text) = manifests {

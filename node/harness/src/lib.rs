@@ -17,6 +17,7 @@
     reason = "public to this workspace's tests only"
 )]
 
+pub mod binding_provider;
 pub mod canned;
 pub mod child;
 pub mod client;

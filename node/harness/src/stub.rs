@@ -36,7 +36,7 @@ impl Drop for StubServer {
 }
 
 impl StubServer {
-    /// Starts a server. `respond` returns the status and the JSON or XML body for each request.
+    /// Starts a server. `respond` returns the status and the JSON, XML or events for each request.
     pub async fn start(respond: impl Fn(&StubRequest) -> (u16, String) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -48,8 +48,10 @@ impl StubServer {
                     let Some(request) = read(&mut stream, address).await else { return };
                     let (status, body) = respond(&request);
                     let retry_after = if status == 429 { "retry-after: 5\r\n" } else { "" };
+                    let is_stream = body.starts_with("data:") || body.starts_with("event:");
+                    let kind = if is_stream { "text/event-stream" } else { "application/json" };
                     let head = format!(
-                        "HTTP/1.1 {status} Said\r\ncontent-type: application/json\r\ncontent-length: {}\r\n{retry_after}connection: close\r\n\r\n",
+                        "HTTP/1.1 {status} Said\r\ncontent-type: {kind}\r\ncontent-length: {}\r\n{retry_after}connection: close\r\n\r\n",
                         body.len()
                     );
                     let _peer_may_disconnect = stream.write_all((head + &body).as_bytes()).await;

@@ -28,7 +28,7 @@ pub enum Readiness {
     Impaired,
     /// The provider asked for a pause.
     Paused,
-    /// It fails every request. It gets only a first attempt that would otherwise have no target.
+    /// It fails every request. It gets only a request that has no other target left.
     Unhealthy,
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use ring::digest::{SHA256, digest};
+use tollgate_crds::catalog::claims;
 
 use super::fail;
 
@@ -21,25 +22,34 @@ struct Provider {
     key_variable: &'static str,
     /// The pattern that matches its models.
     models: &'static str,
-    /// A general-purpose model, for the `assistant` alias.
-    model: &'static str,
+    /// Its name in the model catalog.
+    vendor: &'static str,
+    /// What stands before and after the version in the names of its general-purpose models.
+    series: (&'static str, &'static str),
 }
 
-/// The providers, in the failover order of the `assistant` alias. Each model is listed without a shutdown date in its
-/// provider's Python SDK (openai 3.77, anthropic 2.25, google-genai 3.12).
+/// The providers, in the failover order of the `assistant` alias.
 const PROVIDERS: [Provider; 3] = [
-    Provider { name: "openai", key_variable: "OPENAI_API_KEY", models: "gpt-*", model: "gpt-6-sol" },
+    Provider {
+        name: "openai",
+        key_variable: "OPENAI_API_KEY",
+        models: "gpt-*",
+        vendor: "openai",
+        series: ("gpt-", "-sol"),
+    },
     Provider {
         name: "anthropic",
         key_variable: "ANTHROPIC_API_KEY",
         models: "claude-*",
-        model: "claude-sonnet-5",
+        vendor: "anthropic",
+        series: ("claude-sonnet-", ""),
     },
     Provider {
         name: "gemini",
         key_variable: "GEMINI_API_KEY",
         models: "gemini-*",
-        model: "gemini-3.8-flash",
+        vendor: "google",
+        series: ("gemini-", "-flash"),
     },
 ];
 
@@ -82,7 +92,11 @@ fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {
     }
     let mut rules = String::new();
     let mut backends = String::new();
-    for (priority, Provider { name, models, model, .. }) in available.into_iter().enumerate() {
+    for (priority, Provider { name, models, vendor, series: (prefix, suffix), .. }) in
+        available.into_iter().enumerate()
+    {
+        let model =
+            claims::newest_model(vendor, prefix, suffix).expect("a test checks that the catalog has one");
         writeln!(rules, "  - models: [\"{models}\"]\n    backendRefs: [{{name: {name}}}]")
             .and_then(|()| writeln!(backends, "    - {{name: {name}, model: {model}, priority: {priority}}}"))
             .expect("writing to a string cannot fail");

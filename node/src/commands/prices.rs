@@ -10,7 +10,7 @@ use http::Method;
 use serde_json::json;
 use tollgate_admin::prices::{DOWNLOAD_TIMEOUT, MAX_LIST_BYTES, today};
 use tollgate_admin_types::resources::{PATH, ResourceList, ResourceStatus};
-use tollgate_crds::catalog::lists::{self, MAX_SOURCE_BYTES, StoredList, Trust, Update};
+use tollgate_crds::catalog::lists::{self, MAX_SOURCE_BYTES, RulesUpdate, StoredList, Trust, Update};
 use tollgate_crds::catalog::{Changes, Import};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
@@ -28,17 +28,25 @@ pub(crate) fn run(command: &PricesCommand) -> ExitCode {
 }
 
 /// Returns the report to print.
-fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String, String> {
+fn import(ImportArgs { source, dry_run, rules, target }: &ImportArgs) -> Result<String, String> {
     let today = today();
-    let new = read(source).and_then(|bytes| Import::from_bytes(&bytes, &today));
-    let new = new.map_err(|reason| format!("{source}: {reason}"))?;
+    let of_source = |reason| format!("{source}: {reason}");
+    let bytes = read(source).map_err(of_source)?;
+    let new = Import::from_bytes(&bytes, &today).map_err(of_source)?;
 
+    let stored = price_lists(target)?;
+    let new_rules = if *rules {
+        lists::update_rules(&bytes, &stored, MAX_LIST_BYTES).map_err(of_source)?
+    } else {
+        RulesUpdate::default()
+    };
     let Update { changes: Changes { added, changed, unchanged }, manifests, .. } =
-        lists::update(new.catalog, &price_lists(target)?, Trust::AllChanges, &today, MAX_LIST_BYTES);
-    if let Some(manifests) = manifests.filter(|_| !dry_run) {
+        lists::update(new.catalog, &stored, Trust::AllChanges, &today, MAX_LIST_BYTES);
+    let manifests: String = manifests.into_iter().chain(new_rules.manifests).collect();
+    if !manifests.is_empty() && !dry_run {
         apply(target, manifests)?;
     }
-    let outcome = if added.is_empty() && changed.is_empty() {
+    let outcome = if added.is_empty() && changed.is_empty() && new_rules.changes.is_empty() {
         "nothing changed"
     } else if *dry_run {
         "dry run: nothing was applied"
@@ -47,7 +55,8 @@ fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String,
     };
 
     let lines = added.iter().map(|line| format!("added {line}\n"));
-    let lines: Vec<String> = lines.chain(changed.iter().map(|line| format!("changed {line}\n"))).collect();
+    let lines = lines.chain(changed.iter().map(|line| format!("changed {line}\n")));
+    let lines: Vec<String> = lines.chain(new_rules.changes.iter().map(|line| format!("{line}\n"))).collect();
     Ok(format!(
         "{}{} added, {} changed, {unchanged} unchanged; skipped {} of other vendors and {} without usable token prices\n{outcome}\n",
         lines.concat(),

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use tollgate_config as config;
 use tollgate_crds::{Loaded, Problem, Severity, Snapshot};
+use tollgate_runtime::clock;
 
 use super::fail;
 use crate::settings::Validate;
@@ -65,7 +66,10 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
     for problem in &problems {
         super::print(&format!("{problem}\n"));
     }
-    for warning in snapshot.unmetered_routes() {
+    let closed = snapshot.backends.iter().filter_map(|backend| backend.closed_preset_warning());
+    let retirements = snapshot.retirements(clock::unix_hour(clock::unix_ms()) / 24, &[]);
+    let retirements = retirements.iter().map(ToString::to_string);
+    for warning in snapshot.unmetered_routes().into_iter().chain(closed).chain(retirements) {
         super::print(&format!("warning: {warning}\n"));
     }
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();

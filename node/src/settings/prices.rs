@@ -26,6 +26,9 @@ pub(crate) struct ImportArgs {
     /// Show what would change without changing anything.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Also import the models' rules and shutdown dates. Only LiteLLM's JSON has them.
+    #[arg(long)]
+    pub(crate) rules: bool,
     #[command(flatten)]
     pub(crate) target: AdminArgs,
 }
@@ -53,13 +56,16 @@ pub(crate) struct ScheduledImportArgs {
     /// Time between two scheduled imports, such as 6h or 7d.
     #[arg(long, value_name = "DURATION", default_value = "1d", requires = "prices_from", value_parser = values::retention)]
     prices_interval: Duration,
+    /// Let scheduled imports also bring the models' rules and shutdown dates. Only LiteLLM's JSON has them.
+    #[arg(long = "prices-with-rules", env = "TOLLGATE_PRICES_WITH_RULES", requires = "prices_from")]
+    with_rules: bool,
 }
 
 impl ScheduledImportArgs {
     /// The schedule, or `None` without `--prices-from`.
     pub(crate) fn schedule(&self) -> Option<Schedule> {
         let url = self.prices_from.clone().filter(|url| !url.is_empty())?;
-        Some(Schedule { url, interval: self.prices_interval })
+        Some(Schedule { url, interval: self.prices_interval, with_rules: self.with_rules })
     }
 }
 

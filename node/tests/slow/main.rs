@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod admin_api;
+mod agent_failover;
 mod agents;
 mod ample_budgets;
 mod azure;
@@ -76,6 +77,7 @@ mod request_log;
 mod resource_exhaustion;
 mod resources;
 mod response_schemas;
+mod retirements;
 mod reverse_proxies;
 mod sdk_types;
 mod searches;

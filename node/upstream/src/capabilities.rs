@@ -1,11 +1,16 @@
 //! Capabilities of an upstream, learned from its responses: which gateway-added request fields it rejects, whether it
 //! supports streaming, and its limits on tokens. They survive configuration changes for as long as the backend exists.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use parking_lot::Mutex;
 use tollgate_api::exchange::Additions;
 
+use crate::cache_use::CacheUse;
 use crate::rejected_hints::RejectedHints;
+use crate::rejected_state::RejectedState;
 use crate::token_limits::TokenLimits;
 
 /// Whether an upstream streams on request. Some compatible servers ignore the option.
@@ -28,6 +33,10 @@ pub struct Capabilities {
     rejected: AtomicU8,
     /// The clients' optional fields that the provider has called unsupported.
     pub rejected_hints: RejectedHints,
+    pub rejected_state: RejectedState,
+    pub cache_use: Arc<CacheUse>,
+    /// For each collection of stored objects, such as `files`, whether the server has had a list of it.
+    lists: Mutex<BTreeMap<String, bool>>,
     /// The limits on tokens that the provider has stated.
     pub token_limits: TokenLimits,
 }
@@ -59,6 +68,16 @@ impl Capabilities {
         }
     }
 
+    /// Whether the server has a list of this collection, if it has ever been asked.
+    pub fn has_list(&self, collection: &str) -> Option<bool> {
+        self.lists.lock().get(collection).copied()
+    }
+
+    /// Records whether the server had a list. One that ever had it may still have its objects.
+    pub fn record_list(&self, collection: &str, has_list: bool) {
+        *self.lists.lock().entry(collection.to_owned()).or_default() |= has_list;
+    }
+
     /// The gateway-added fields that the upstream has rejected, which are no longer sent.
     pub fn rejected_additions(&self) -> Additions {
         let bits = self.rejected.load(Ordering::Relaxed);
@@ -83,6 +102,7 @@ impl Capabilities {
             reasoning_content,
             signatures: _,
             cache_markers: _,
+            last_cache_marker: _,
             hints: _,
         } = additions;
         let bit = |is_rejected: bool, bit: u8| if is_rejected { bit } else { 0 };

@@ -86,6 +86,13 @@ impl Observation {
         self.monitor.with(|health, now_ms| health.output(&self.ticket, now_ms));
     }
 
+    /// Like `output`, for a response that has arrived whole. `tokens` is its length, if the provider reports it.
+    pub fn whole_output(&self, tokens: Option<u64>) {
+        let Some(tokens) = tokens else { return self.output() };
+        self.has_output.store(true, Ordering::Relaxed);
+        self.monitor.with(|health, now_ms| health.whole_output(&self.ticket, tokens, now_ms));
+    }
+
     /// Records how the attempt has ended.
     pub fn end(&self, outcome: Outcome) {
         if !self.has_ended.swap(true, Ordering::Relaxed) {

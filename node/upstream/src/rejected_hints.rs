@@ -60,7 +60,7 @@ impl RejectedHints {
 }
 
 impl RequestKind<'_> {
-    fn key(&self) -> u64 {
+    pub(crate) fn key(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.hash(&mut hasher);
         hasher.finish()

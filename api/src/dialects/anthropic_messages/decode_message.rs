@@ -14,10 +14,9 @@ use crate::error::Untranslatable;
 /// Block fields that clients copy from earlier responses (`citations` on text, `caller` on tool calls).
 const IGNORED_BLOCK_FIELDS: &[&str] = &["caller", "citations"];
 
-pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
-    let role: Cow<'_, str> = message.required("role")?;
-    let role = match &*role {
-        "system" => Role::System,
+/// Decodes a message of the user or the assistant.
+pub(super) fn turn(role: &str, mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
+    let role = match role {
         "user" => Role::User,
         "assistant" => Role::Assistant,
         _ => return Err(message.refuse("role", &format!("`{role}` is not a known role."))),
@@ -30,6 +29,11 @@ pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
 /// Decodes a string or a list of blocks. An empty string yields no parts.
 pub(super) fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Untranslatable> {
     parts(fields, name, block)
+}
+
+/// Decodes one block of a message. Returns `None` for a block that is dropped.
+pub(super) fn top_level_part(fields: Fields<'_>) -> Result<Option<Part>, Untranslatable> {
+    part(fields, block)
 }
 
 /// Whether the block is a call or result of a server-side tool. These blocks are dropped: the response text has the

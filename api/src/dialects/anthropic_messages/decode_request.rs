@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::{decode_message, search};
+use super::{decode_message, search, system_messages};
 use crate::canonical::{Effort, OutputFormat, Request, Role, Sampling, Tier, Tool, ToolChoice, Turn};
 use crate::dialects::fields::Fields;
 use crate::dialects::{schema, thinking, web_search};
@@ -35,7 +35,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut request = Request {
         model: fields.required("model")?,
         stream: fields.optional("stream")?.unwrap_or(false),
-        turns: turns(&mut fields)?,
+        turns: system_prompt(&mut fields)?.into_iter().collect(),
         max_output: fields.optional("max_tokens")?,
         sampling: Sampling {
             temperature: fields.optional("temperature")?,
@@ -55,27 +55,20 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     for entry in fields.objects("tools")? {
         tool(entry?, &mut request)?;
     }
+    system_messages::decode(fields.objects("messages")?, &mut request)?;
     web_search::settle_choice(&mut request);
     fields.drop_hints(HINTS);
     request.retained.dropped = fields.finish_body()?;
     Ok(request)
 }
 
-/// Decodes `system`, then the messages.
-fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
-    let system = decode_message::content(fields, "system")?;
-    let mut turns = Vec::new();
-    if !system.is_empty() {
-        turns.push(Turn { role: Role::System, parts: system });
-    }
-    for message in fields.objects("messages")? {
-        turns.push(decode_message::turn(message?)?);
-    }
-    Ok(turns)
+fn system_prompt(fields: &mut Fields<'_>) -> Result<Option<Turn>, Untranslatable> {
+    let parts = decode_message::content(fields, "system")?;
+    Ok((!parts.is_empty()).then_some(Turn { role: Role::System, parts }))
 }
 
 /// Adds an entry of `tools` to `request`. The tool search is dropped.
-fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
+pub(super) fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     let kind: Option<Cow<'_, str>> = fields.optional("type")?;
     if kind.as_ref().is_some_and(|kind| kind.starts_with(TOOL_SEARCH_PREFIX)) {
         return Ok(());

@@ -197,16 +197,17 @@ fn fit_to_model(
 
 /// The thinking settings to send.
 ///
-/// If the client set `thinking` explicitly, it is kept. If the client set only an effort, the effort is dropped in the
-/// two cases in which Anthropic rejects thinking: when a tool call is forced, and, on models with a thinking budget,
-/// when the conversation continues a tool call that was made without thinking.
+/// Anthropic rejects thinking in two cases: when a tool call is forced, and, on models with a thinking budget, when the
+/// conversation continues a tool call that was made without thinking. An effort is dropped in both, and the client's own
+/// thinking budget in the first.
 fn reasoning(request: &Request, conversation: &Conversation<'_>, rules: &ModelRules) -> Reasoning {
-    if request.reasoning.mode.is_some() {
-        return request.reasoning.clone();
-    }
     let forces_function = !request.tools.is_empty()
         && matches!(request.tool_choice, Some(ToolChoice::Required | ToolChoice::Named(_)));
     let forced = forces_function || forces_search(request);
+    let is_budget = matches!(request.reasoning.mode, Some(ReasoningMode::Budget(_)));
+    if request.reasoning.mode.is_some() && !(forced && is_budget) {
+        return request.reasoning.clone();
+    }
     // A model thinks within a token budget (`Budget`), as much as it chooses (`Adaptive`), or either way (`Any`).
     // `Always` is adaptive thinking that cannot be disabled. `Reasoning::default()` sends no thinking settings.
     match models::thinking_support(rules) {

@@ -18,6 +18,11 @@ pub(crate) fn messages(body: &mut Fitting<'_>, rules: &ModelRules) {
         return;
     }
     fit_thinking(body, rules);
+    // "Thinking may not be enabled when tool_choice forces tool use."
+    let is_forced = matches!(body.read::<String>(&["tool_choice", "type"]).as_deref(), Some("any" | "tool"));
+    if is_forced && matches!(thinking_mode(body), Some(ReasoningMode::Budget(_))) {
+        body.remove(&["thinking"], "reasoning_effort");
+    }
     if let Some(requested) = body.effort(EFFORT) {
         body.set_effort(EFFORT, rules.nearest_effort(requested));
     }

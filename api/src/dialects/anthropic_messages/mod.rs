@@ -15,6 +15,7 @@ mod schema_rules;
 mod search;
 mod stream_decoder;
 mod stream_encoder;
+mod system_messages;
 mod wire;
 
 pub(crate) use budget::default_max_tokens;

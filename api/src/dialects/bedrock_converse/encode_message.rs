@@ -116,7 +116,8 @@ pub(super) fn conversation(
 ) -> Result<Conversation<'_>, Untranslatable> {
     let mut system = Vec::new();
     let mut messages: Vec<(&'static str, Vec<&Part>)> = Vec::with_capacity(turns.len());
-    for turn in turns {
+    // Bedrock rejects an empty message. The messages around it are merged, because roles must alternate.
+    for turn in turns.iter().filter(|turn| !turn.parts.iter().all(is_left_out)) {
         let role = match turn.role {
             Role::System => {
                 system.extend(&turn.parts);
@@ -141,12 +142,21 @@ pub(super) fn conversation(
         parts.sort_by_key(|part| !matches!(part.content, Content::ToolResult { .. }));
         let mut content = encoder.blocks(parts)?;
         introduce_documents(&mut content);
-        // Bedrock rejects an empty message.
-        if !content.is_empty() {
-            wire_messages.push(Message { role, content });
-        }
+        wire_messages.push(Message { role, content });
+    }
+    // "A conversation must start with a user message."
+    if wire_messages.first().is_some_and(|first| first.role == "assistant") {
+        wire_messages.insert(0, Message { role: "user", content: vec![Block::Text("Begin.")] });
     }
     Ok(Conversation { system: encoder.blocks(system)?, messages: wire_messages })
+}
+
+/// Whether Bedrock rejects a part that is safe to drop: blank text, or thinking that Claude did not sign.
+fn is_left_out(part: &Part) -> bool {
+    if let Content::Thinking { signature, .. } = &part.content {
+        return !signature.as_deref().is_some_and(is_anthropic_signature);
+    }
+    matches!(&part.content, Content::Text(text) if text.trim().is_empty())
 }
 
 /// Adds a text to a message that has documents but no text. Bedrock would respond with "A text block must be included
@@ -181,20 +191,18 @@ impl BlockEncoder {
         Ok(blocks)
     }
 
-    /// Returns `None` for content that Bedrock rejects and that is safe to drop: blank text, and thinking that Claude
-    /// did not sign.
+    /// Returns `None` for a part that is left out.
     fn block<'a>(&mut self, part: &'a Part) -> Result<Option<Block<'a>>, Untranslatable> {
         Ok(Some(match &part.content {
-            Content::Text(text) if text.trim().is_empty() => return Ok(None),
+            _ if is_left_out(part) => return Ok(None),
             Content::Text(text) => Block::Text(text),
             Content::Image(source) => image(part, source)?,
             Content::Document(document) => self.document(part, document)?,
             Content::Audio(_) => return Err(refuse(part, "audio input is not supported.")),
-            Content::Thinking { text, signature: Some(signature) } if is_anthropic_signature(signature) => {
-                let signature = Some(signature.as_str());
-                Block::ReasoningContent(ReasoningBlock::ReasoningText { text, signature })
-            }
-            Content::Thinking { .. } => return Ok(None),
+            Content::Thinking { text, signature } => Block::ReasoningContent(ReasoningBlock::ReasoningText {
+                text,
+                signature: signature.as_deref(),
+            }),
             Content::RedactedThinking { data } => {
                 Block::ReasoningContent(ReasoningBlock::RedactedContent(data))
             }

@@ -21,7 +21,7 @@ use crate::dialects::{
     EncodeTarget, image_output, logprobs, max_output, rare_features, schema, to_sized_json,
 };
 use crate::error::Untranslatable;
-use crate::model_rules::{CachePoints, ModelRules, Samplers};
+use crate::model_rules::{self, CachePoints, ModelRules, Samplers};
 use crate::wire::Wire;
 
 #[derive(Serialize)]
@@ -145,6 +145,8 @@ struct Additional<'a> {
     tool_choice: Option<WireChoice<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reasoning_effort: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reasoning: Option<GptReasoning>,
     #[serde(rename = "reasoningConfig", skip_serializing_if = "Option::is_none")]
     reasoning_config: Option<ReasoningConfig>,
     #[serde(rename = "inferenceConfig", skip_serializing_if = "Option::is_none")]
@@ -153,15 +155,28 @@ struct Additional<'a> {
 
 impl Additional<'_> {
     fn is_empty(&self) -> bool {
-        let Self { top_k, thinking, tool_choice, reasoning_effort, reasoning_config, inference_config } =
-            self;
+        let Self {
+            top_k,
+            thinking,
+            tool_choice,
+            reasoning_effort,
+            reasoning,
+            reasoning_config,
+            inference_config,
+        } = self;
         top_k.is_none()
             && thinking.is_none()
             && tool_choice.is_none()
             && reasoning_effort.is_none()
+            && reasoning.is_none()
             && reasoning_config.is_none()
             && inference_config.is_none()
     }
+}
+
+#[derive(Serialize)]
+struct GptReasoning {
+    effort: &'static str,
 }
 
 #[derive(Serialize)]
@@ -283,7 +298,7 @@ fn tool_blocks(tool: &Tool, cache_points: CachePoints) -> impl Iterator<Item = W
         name,
         description: description.as_deref().filter(|text| !text.is_empty()),
         input_schema: InputSchema { json: schema::of_tool(tool) },
-        strict: *strict,
+        strict: strict.filter(|is_strict| *is_strict),
     };
     let marker = cache.as_ref().filter(|_| cache_points == CachePoints::MessagesAndTools);
     std::iter::once(spec).chain(marker.map(|marker| WireTool::CachePoint(CachePoint::of(marker))))
@@ -306,7 +321,14 @@ fn additional(
             inference_config: top_k.map(|top_k| NovaInference { top_k }),
             ..Additional::default()
         },
-        Family::OpenAi => Additional { reasoning_effort: effort.map(Effort::name), ..Additional::default() },
+        // Only gpt-oss has the field of Chat Completions (`_takes_reasoning_effort_block` in LiteLLM 1.116).
+        Family::OpenAi if rules.is(model_rules::Family::GptOss) => {
+            Additional { reasoning_effort: effort.map(Effort::name), ..Additional::default() }
+        }
+        Family::OpenAi => Additional {
+            reasoning: effort.map(|effort| GptReasoning { effort: effort.name() }),
+            ..Additional::default()
+        },
         // The ID names a vendor other than those above.
         Family::Other => Additional::default(),
     }

@@ -36,12 +36,12 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |_| Box::new(stream_encoder::Encoder::default()),
 };
 
-/// Encodes `stopReason`. Bedrock has no value for a pause.
+/// Encodes `stopReason`. Bedrock has no value for a pause, so it is reported as a truncation.
 const fn stop_reason_name(reason: StopReason) -> &'static str {
     match reason {
-        StopReason::EndTurn | StopReason::Pause => "end_turn",
+        StopReason::EndTurn => "end_turn",
         StopReason::StopSequence => "stop_sequence",
-        StopReason::MaxTokens | StopReason::Unknown => "max_tokens",
+        StopReason::MaxTokens | StopReason::Pause | StopReason::Unknown => "max_tokens",
         StopReason::ContextWindow => "model_context_window_exceeded",
         StopReason::ToolUse => "tool_use",
         StopReason::Refusal => "content_filtered",

@@ -39,9 +39,11 @@ pub(crate) const CODEC: Codec = Codec {
 /// Encodes `finish_reason`.
 const fn finish_reason(reason: StopReason) -> &'static str {
     match reason {
-        StopReason::EndTurn | StopReason::Refusal | StopReason::Pause => "COMPLETE",
+        StopReason::EndTurn | StopReason::Refusal => "COMPLETE",
         StopReason::StopSequence => "STOP_SEQUENCE",
-        StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Unknown => "MAX_TOKENS",
+        StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Pause | StopReason::Unknown => {
+            "MAX_TOKENS"
+        }
         StopReason::ToolUse => "TOOL_CALL",
     }
 }

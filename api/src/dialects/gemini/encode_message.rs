@@ -26,7 +26,7 @@ use crate::error::Untranslatable;
 use crate::model_rules::ModelRules;
 
 /// Google's placeholder that skips validation, used when a signature is missing.
-pub(in crate::dialects) const SKIP_SIGNATURE_VALIDATION: &str = "skip_thought_signature_validator";
+pub(crate) const SKIP_SIGNATURE_VALIDATION: &str = "skip_thought_signature_validator";
 
 /// The function response for a result that has no text.
 const SEE_NEXT_MESSAGE: &str = "The result is attached to the next message.";

@@ -20,7 +20,8 @@ mod thinking;
 mod usage;
 mod wire;
 
-pub(super) use encode_message::{SKIP_SIGNATURE_VALIDATION, single_content};
+pub(crate) use encode_message::SKIP_SIGNATURE_VALIDATION;
+pub(super) use encode_message::single_content;
 pub(crate) use field_names::camel_name;
 pub(super) use signature::{as_google, from_google};
 pub(crate) use usage::{UsageRead, UsageWritten};
@@ -43,8 +44,8 @@ pub(crate) const CODEC: Codec = Codec {
 /// Encodes `finishReason`. Gemini has no value for tool calls.
 const fn finish_reason(reason: StopReason) -> &'static str {
     match reason {
-        StopReason::EndTurn | StopReason::StopSequence | StopReason::ToolUse | StopReason::Pause => "STOP",
-        StopReason::MaxTokens | StopReason::ContextWindow => "MAX_TOKENS",
+        StopReason::EndTurn | StopReason::StopSequence | StopReason::ToolUse => "STOP",
+        StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Pause => "MAX_TOKENS",
         StopReason::Refusal => "SAFETY",
         StopReason::Unknown => "OTHER",
     }

@@ -32,11 +32,12 @@ pub(super) struct Decoder {
 impl EventDecoder for Decoder {
     fn decode(&mut self, _event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let response: ResponseRead<'_> = parse(data, "Gemini stream event")?;
+        let usage = response.usage_metadata.and_then(|usage| usage.usage());
         if response.error.is_some() {
+            out.extend(usage.map(Event::Usage));
             out.push(Event::Failed(ApiError::from_event(data)));
             return Ok(());
         }
-        let usage = response.usage_metadata.and_then(|usage| usage.usage());
         if !self.started {
             self.started = true;
             // Missing call IDs are generated from the response's ID and creation time. No time is read from Gemini.

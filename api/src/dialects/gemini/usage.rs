@@ -30,9 +30,17 @@ impl UsageRead {
     /// derived from the total.
     pub(crate) fn usage(&self) -> Option<Usage> {
         let reasoning = self.thoughts_token_count.or_zero();
-        let output = self.candidates_token_count.or_zero().saturating_add(reasoning);
+        let candidates = self.candidates_token_count.or_zero();
+        // Some models count their thinking in the candidates too, which the total then shows (LiteLLM's
+        // `is_candidate_token_count_inclusive`).
+        let prompt =
+            self.prompt_token_count.or_zero().saturating_add(self.tool_use_prompt_token_count.or_zero());
+        let includes_thinking = self.prompt_token_count.value.is_some()
+            && candidates >= reasoning
+            && self.total_token_count.value == Some(prompt.saturating_add(candidates));
+        let output = if includes_thinking { candidates } else { candidates.saturating_add(reasoning) };
         let input = match (self.prompt_token_count.value, self.total_token_count.value) {
-            (Some(prompt), _) => prompt.saturating_add(self.tool_use_prompt_token_count.or_zero()),
+            (Some(_), _) => prompt,
             (None, Some(total)) => total.saturating_sub(output),
             (None, None) if output > 0 => 0,
             (None, None) => return None,

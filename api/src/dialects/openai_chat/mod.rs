@@ -43,7 +43,7 @@ pub(crate) use signatures::{SignatureReplay, add_placeholders};
 pub(super) use wire::{CallRead, CallWritten, ContentRead, InputDetailsWritten, OutputDetailsWritten};
 
 use super::Codec;
-use crate::canonical::{StopReason, ToolsCalled};
+use crate::canonical::{Stop, StopReason, ToolsCalled};
 use crate::error::ApiError;
 pub(crate) use crate::model_rules::ReasoningReplay;
 
@@ -85,9 +85,14 @@ pub(crate) struct ChatFields {
 
 impl ChatFields {
     /// The fields for a request that the gateway converts from Converse and later decodes again. All thinking goes into
-    /// `thinking_blocks` with its signatures, so `reasoning_content` is not needed.
+    /// `thinking_blocks` with its signatures, so `reasoning_content` is not needed. Cache markers are kept for any model.
     pub(crate) const fn for_gateway(self) -> Self {
-        Self { reasoning_replay: ReasoningReplay::Never, signatures: SignatureReplay::ALL, ..self }
+        Self {
+            reasoning_replay: ReasoningReplay::Never,
+            signatures: SignatureReplay::ALL,
+            has_cache_markers: true,
+            ..self
+        }
     }
 }
 
@@ -113,11 +118,13 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |options| Box::new(stream_encoder::Encoder::new(options)),
 };
 
-/// Encodes `finish_reason`. The API has no value for a pause, so it becomes `stop`.
+/// Encodes `finish_reason`. The API has no value for a pause, so it is reported as a truncation.
 const fn finish_reason(reason: StopReason) -> &'static str {
     match reason {
-        StopReason::EndTurn | StopReason::StopSequence | StopReason::Pause => "stop",
-        StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Unknown => "length",
+        StopReason::EndTurn | StopReason::StopSequence => "stop",
+        StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Pause | StopReason::Unknown => {
+            "length"
+        }
         StopReason::ToolUse => "tool_calls",
         StopReason::Refusal => "content_filter",
     }
@@ -141,6 +148,16 @@ pub(crate) fn stop_reason(finish_reason: &str) -> Result<StopReason, ApiError> {
         }
         _ => StopReason::Unknown,
     })
+}
+
+/// The end of a response. vLLM names the stop sequence that has `matched`, beside the finish reason `stop`.
+fn stop(reason: StopReason, matched: Option<String>) -> Stop {
+    match matched {
+        Some(_) if reason == StopReason::EndTurn => {
+            Stop { reason: StopReason::StopSequence, sequence: matched }
+        }
+        Some(_) | None => Stop { reason, sequence: None },
+    }
 }
 
 /// Corrects the stop reason. Chat Completions reports `stop` both for a refusal and for a call of a tool that was

@@ -11,9 +11,9 @@ use super::wire::{
     CallRead, CallWritten, ContentRead, LogprobsRead, LogprobsWritten, MessageRead, ResponseRead,
     ThinkingRead, ThinkingWritten, UsageWritten,
 };
-use super::{effective_stop_reason, finish_reason, stop_reason};
+use super::{effective_stop_reason, finish_reason, stop, stop_reason};
 use crate::borrowed::Text;
-use crate::canonical::{Block, Json, Reply, Stop, ToolsCalled};
+use crate::canonical::{Block, Json, Reply, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
@@ -22,22 +22,23 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let response: ResponseRead<'_> = parse(body, "Chat Completions response")?;
     let no_message =
         || Malformed::at("choices", "Invalid Chat Completions response: no choice has a message.");
-    let choice = response.choices.into_iter().flatten().next().ok_or_else(no_message)?;
-    // Gemini omits the message if thinking has used up the output cap.
-    let is_cut_off = choice.finish_reason.as_deref() == Some("length");
+    let mut choice = response.choices.into_iter().flatten().next().ok_or_else(no_message)?;
+    let matched = choice.take_stop_sequence();
+    let reason = stop_reason(&choice.finish_reason.unwrap_or_default())?;
+    // Gemini omits the message if thinking has used up the output cap, and Azure if a filter has withheld it.
+    let is_cut_off = matches!(reason, StopReason::MaxTokens | StopReason::Refusal);
     let message = choice.message.or(is_cut_off.then(MessageRead::default)).ok_or_else(no_message)?;
 
     let refused = message.refusal.as_ref().is_some_and(|refusal| !refusal.is_empty());
     // `ids` generates an ID for each tool call that has none, or a repeated one.
     let mut ids = CallIds::of(&response.id, response.created.or_zero());
     let blocks = blocks(message, &mut ids);
-    let reason = stop_reason(&choice.finish_reason.unwrap_or_default())?;
     let reason = effective_stop_reason(reason, refused, ToolsCalled::of(&blocks));
     Ok(Reply {
         id: response.id.into_string(),
         model: response.model.into_string(),
         created_s: response.created.or_zero(),
-        stop: Stop { reason, sequence: None },
+        stop: stop(reason, matched),
         blocks,
         usage: response.usage.map(|usage| usage.usage()),
         logprobs: choice.logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
@@ -91,7 +92,9 @@ pub(in crate::dialects) fn tool_call(call: CallRead<'_>, ids: &mut CallIds) -> B
     Block::ToolCall {
         id: ids.next(non_empty(call.id)),
         name: non_empty(function.name).unwrap_or_default(),
-        arguments: non_empty(function.arguments).unwrap_or_else(|| "{}".to_owned()),
+        arguments: non_empty(function.arguments)
+            .filter(|text| text.trim() != "null")
+            .unwrap_or_else(|| "{}".to_owned()),
     }
 }
 

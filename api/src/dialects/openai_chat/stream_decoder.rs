@@ -15,6 +15,9 @@ use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, Malformed};
 use crate::failure::is_error_type;
 
+/// Longer arguments are not taken for `null` with white space.
+const MAX_HELD_BYTES: usize = 16;
+
 #[derive(Default)]
 pub(super) struct Decoder {
     phase: Phase,
@@ -47,6 +50,8 @@ struct StartedCall {
     arguments: JsonDepth,
     /// Whether any text of the arguments has arrived.
     has_arguments: bool,
+    /// The start of the arguments, for as long as they may be `null`, which stands for none.
+    held: String,
 }
 
 impl StartedCall {
@@ -133,7 +138,8 @@ impl Decoder {
         out.push(Event::Ended);
     }
 
-    fn choice(&mut self, choice: Choice<'_>, out: &mut Vec<Event>) -> Result<(), ApiError> {
+    fn choice(&mut self, mut choice: Choice<'_>, out: &mut Vec<Event>) -> Result<(), ApiError> {
+        let matched = choice.take_stop_sequence();
         if let Some(delta) = choice.delta.or(choice.message) {
             self.delta(delta, out);
         }
@@ -142,13 +148,13 @@ impl Decoder {
         if let Some(finish) = non_empty(choice.finish_reason)
             && self.phase != Phase::Stopped
         {
-            self.stop(stop_reason(&finish)?, out);
+            self.stop(stop_reason(&finish)?, matched, out);
         }
         Ok(())
     }
 
     /// Handles the finish reason. A plain `stop` after a refusal or a tool call is replaced with the specific reason.
-    fn stop(&mut self, mut reason: StopReason, out: &mut Vec<Event>) {
+    fn stop(&mut self, mut reason: StopReason, matched: Option<String>, out: &mut Vec<Event>) {
         let has_calls = !self.calls.is_empty();
         if reason == StopReason::EndTurn && self.phase == Phase::Refused {
             reason = StopReason::Refusal;
@@ -161,7 +167,7 @@ impl Decoder {
             self.emit_signature(out);
         }
         self.phase = Phase::Stopped;
-        out.push(Event::Stopped(Stop { reason, sequence: None }));
+        out.push(Event::Stopped(super::stop(reason, matched)));
     }
 
     /// Emits a delta's thinking, text, images and tool calls. Servers put thinking in `reasoning_content`, `reasoning`
@@ -224,7 +230,7 @@ impl Decoder {
         let id = non_empty(read.id);
         let function = read.function.unwrap_or_default();
         let name = non_empty(function.name).unwrap_or_default();
-        let text = non_empty(function.arguments).unwrap_or_default();
+        let mut text = non_empty(function.arguments).unwrap_or_default();
 
         // A delta continues the last call that has its index, and also its ID if the delta has one.
         let candidate = self.calls.iter().rposition(|call| {
@@ -246,11 +252,20 @@ impl Decoder {
                 name,
                 arguments,
                 has_arguments: false,
+                held: String::new(),
             });
         }
+        let call = &mut self.calls[index];
+        if !call.has_arguments {
+            call.held.push_str(&text);
+            if call.held.len() <= MAX_HELD_BYTES && "null".starts_with(call.held.trim()) {
+                return;
+            }
+            text = std::mem::take(&mut call.held);
+        }
         if !text.is_empty() {
-            self.calls[index].arguments.feed(&text);
-            self.calls[index].has_arguments = true;
+            call.arguments.feed(&text);
+            call.has_arguments = true;
             out.push(Event::ToolCallArguments { index, text });
         }
     }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{ChosenToken, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
+use crate::dialects::non_empty;
 use crate::dialects::writer::long_string;
 use crate::failure::HasError;
 use crate::provider_usage::{GroqMetadata, OpenAiTokens};
@@ -46,11 +47,22 @@ pub(super) struct Choice<'a> {
     pub(super) delta: Option<MessageRead<'a>>,
     pub(super) message: Option<MessageRead<'a>>,
     pub(super) finish_reason: Option<Text<'a>>,
+    /// The stop sequence that has matched, at vLLM and at SGLang. For a stop token, it is a number.
+    pub(super) stop_reason: Option<Text<'a>>,
+    pub(super) matched_stop: Option<Text<'a>>,
     #[serde(default)]
     pub(super) error: HasError,
     pub(super) logprobs: Option<LogprobsRead<'a>>,
     /// Moonshot reports a stream's usage here.
     pub(super) usage: Option<Box<OpenAiTokens>>,
+}
+
+impl Choice<'_> {
+    /// The stop sequence that the server has matched. Some proxies repeat their provider's stop reason in this field.
+    pub(super) fn take_stop_sequence(&mut self) -> Option<String> {
+        let named = non_empty(self.stop_reason.take()).or_else(|| non_empty(self.matched_stop.take()));
+        named.filter(|text| !matches!(text.as_str(), "stop" | "end_turn" | "stop_sequence" | "eos"))
+    }
 }
 
 /// The logprobs of the text's tokens.

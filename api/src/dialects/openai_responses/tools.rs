@@ -99,7 +99,9 @@ impl ToolSet {
                 Some("client") => self.search(tool),
                 Some(_) | None => Ok(()),
             },
-            "web_search" if tool.optional("external_web_access")? == Some(false) => {
+            "web_search" | "web_search_2025_08_26"
+                if tool.optional("external_web_access")? == Some(false) =>
+            {
                 tool.drop_as("web_search");
                 Ok(())
             }

@@ -129,13 +129,13 @@ impl Status {
         match self {
             Self::InProgress => ("in_progress", None),
             Self::Failed => ("failed", None),
-            Self::Finished(StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Unknown) => {
-                ("incomplete", Some("max_output_tokens"))
-            }
-            Self::Finished(StopReason::Refusal) => ("incomplete", Some("content_filter")),
             Self::Finished(
-                StopReason::EndTurn | StopReason::StopSequence | StopReason::ToolUse | StopReason::Pause,
-            ) => ("completed", None),
+                StopReason::MaxTokens | StopReason::ContextWindow | StopReason::Pause | StopReason::Unknown,
+            ) => ("incomplete", Some("max_output_tokens")),
+            Self::Finished(StopReason::Refusal) => ("incomplete", Some("content_filter")),
+            Self::Finished(StopReason::EndTurn | StopReason::StopSequence | StopReason::ToolUse) => {
+                ("completed", None)
+            }
         }
     }
 

@@ -37,6 +37,14 @@ fn the_path_names_the_model() {
 }
 
 #[test]
+fn a_cache_point_is_kept_under_an_alias() {
+    let content = json!([{"text": "The handbook."}, {"cachePoint": {"type": "default"}}]);
+    let (_, body, _) =
+        adapt("/model/alias/converse", &json!({"messages": [{"role": "user", "content": content}]})).unwrap();
+    assert_eq!(body["messages"][0]["content"][0]["cache_control"], json!({"type": "ephemeral"}));
+}
+
+#[test]
 fn what_would_be_lost_is_refused() {
     #[rustfmt::skip]
     let rows = [

@@ -9,8 +9,8 @@ use crate::canonical::{Block, Reply, Usage};
 use crate::dialects::{self, embeddings, openai_responses};
 use crate::error::{ApiError, Malformed};
 use crate::exchange::counting::envelope;
-use crate::exchange::stop_sequences;
 use crate::exchange::unquote::Unquoter;
+use crate::exchange::{forced_call, stop_sequences};
 use crate::passthrough::unstreamed;
 use crate::stats::ResponseStats;
 use crate::wire::Wire;
@@ -38,13 +38,21 @@ impl ResponseContext {
             return Ok(Bytes::new()); // The client gets `stats.failure` instead.
         }
         let mut reply = (from.decode_reply)(body)?;
-        if self.is_forwarded() {
+        if self.retained.expected_call.as_ref().is_some_and(|call| call.is_missing_in(&reply)) {
+            stats.fail(forced_call::missing_call);
+            return Ok(Bytes::new());
+        }
+        let sequences = &self.retained.stop_sequences;
+        if self.is_forwarded() && sequences.is_empty() {
             return Ok(Bytes::copy_from_slice(body)); // It only had to be validated.
+        }
+        if self.is_forwarded() {
+            return Ok(stop_sequences::chat::apply(sequences, body));
         }
 
         self.fill_in_defaults(&mut reply);
         self.undo_adaptations(&mut reply);
-        stop_sequences::apply(&self.retained.stop_sequences, &mut reply);
+        stop_sequences::apply(sequences, &mut reply);
         if !self.retained.has_search {
             reply.blocks.retain(|block| !matches!(block, Block::Search(_)));
             reply.citations.clear();
@@ -90,13 +98,21 @@ impl ResponseContext {
     }
 
     /// Converts a response that was aggregated from the upstream's stream to the client's format.
-    pub(super) fn translate_gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
-        // The stream has already been metered, so these stats are discarded.
-        if self.is_forwarded() || body.is_empty() {
-            Ok(body)
-        } else {
-            self.translate(&body, &mut ResponseStats::default())
+    pub(super) fn translate_gathered(
+        &self,
+        body: Bytes,
+        stats: &mut ResponseStats,
+    ) -> Result<Bytes, Malformed> {
+        if self.is_unchanged() || body.is_empty() {
+            return Ok(body);
         }
+        // The stream has already been metered, so only a failure counts.
+        let mut repeated = ResponseStats::default();
+        let translated = self.translate(&body, &mut repeated);
+        if let Some(failure) = repeated.failure {
+            stats.fail(|| *failure);
+        }
+        translated
     }
 
     /// Translates an embeddings response.

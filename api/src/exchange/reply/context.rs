@@ -8,12 +8,15 @@ use http::{HeaderMap, HeaderName, StatusCode};
 use super::{BodyState, MAX_BUFFERED_BYTES, ResponseProcessor};
 use crate::bound::media::MediaEstimate;
 use crate::canonical::Retained;
-use crate::dialects::EncoderOptions;
 use crate::dialects::embeddings::Encoding;
+use crate::dialects::{self, EncoderOptions};
 use crate::dropped::Dropped;
 use crate::endpoint::Endpoint;
 use crate::exchange::body_buffer::BodyBuffer;
+use crate::exchange::carried_state;
+use crate::exchange::forced_call::{CallWatch, WatchingObserver};
 use crate::exchange::refusal::{self, DialectPair};
+use crate::exchange::stop_sequences::chat::StreamEditor;
 use crate::exchange::translation::TranslatedStream;
 use crate::framing::Framing;
 use crate::framing::bedrock_events::BedrockEvents;
@@ -93,6 +96,11 @@ impl ResponseContext {
         &self.retained.dropped
     }
 
+    /// Lists carried state that was removed from the request among its dropped fields.
+    pub fn record_removed(&mut self, kind: carried_state::Kind) {
+        Arc::make_mut(&mut self.retained).dropped.hint(kind.name());
+    }
+
     /// Sets the requested model.
     pub(in crate::exchange) fn with_model(self, model: &str) -> Self {
         Self { model: model.to_owned(), ..self }
@@ -170,7 +178,15 @@ impl ResponseContext {
     /// A processor that only reports `stats`, for a response that the gateway built itself. It accepts no body.
     pub(in crate::exchange) fn local_response(&self, stats: ResponseStats) -> ResponseProcessor {
         let body = BodyState::Collect(BodyBuffer::with_limit(0));
-        ResponseProcessor { context: self.clone(), frames: None, list: None, body, stats, finished: true }
+        ResponseProcessor {
+            context: self.clone(),
+            frames: None,
+            list: None,
+            stop_editor: None,
+            body,
+            stats,
+            finished: true,
+        }
     }
 
     /// Starts processing a successful response with this content type.
@@ -195,7 +211,18 @@ impl ResponseContext {
             ResponseStats { free, passes_failed_stops, estimate: self.estimate, ..ResponseStats::default() };
         let is_stream = matches!(body, BodyState::Stream(_) | BodyState::Translate(_));
         let list = (self.as_list && is_stream).then(JsonList::new);
-        ResponseProcessor { context: self.clone(), frames: None, body, list, stats, finished: false }
+        let sequences = &self.retained.stop_sequences;
+        let is_edited = matches!(body, BodyState::Stream(_)) && !sequences.is_empty();
+        let stop_editor = is_edited.then(|| Box::new(StreamEditor::new(sequences.clone())));
+        ResponseProcessor {
+            context: self.clone(),
+            frames: None,
+            body,
+            list,
+            stop_editor,
+            stats,
+            finished: false,
+        }
     }
 
     /// Converts an upstream's error body to the client's dialect, keeping `status`. JSON in the client's dialect is
@@ -207,14 +234,21 @@ impl ResponseContext {
         refusal::render(dialects, status, body, request_id)
     }
 
-    /// Whether the client gets the upstream's own bytes.
+    /// Whether the response needs no translation.
     pub(super) fn is_forwarded(&self) -> bool {
-        self.client == self.upstream && self.retained.stop_sequences.is_empty()
+        self.client == self.upstream
+    }
+
+    /// Whether the client gets the upstream's own bytes, whatever they say.
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.is_forwarded()
+            && self.retained.stop_sequences.is_empty()
+            && self.retained.expected_call.is_none()
     }
 
     /// The state for a body that is not handled as a stream, which is either passed on or collected.
     fn unstreamed_state(&self) -> BodyState {
-        if self.is_forwarded() && !self.is_validated {
+        if self.is_unchanged() && !self.is_validated {
             // An audio body contains no usage, so it is not buffered.
             let max_bytes = if self.upstream == Wire::Speech { 0 } else { MAX_BUFFERED_BYTES };
             BodyState::Pass(BodyBuffer::with_limit(max_bytes))
@@ -229,7 +263,14 @@ impl ResponseContext {
             return Gather::new(self.upstream).map(|gather| BodyState::Gather(Box::new(gather)));
         }
         if self.is_forwarded() {
-            return Some(BodyState::Stream(PassthroughStream::new(self.observer(self.client)?)));
+            let mut observer = self.observer(self.client)?;
+            if let Some(expected) = self.retained.expected_call.clone() {
+                let mut decoder = (dialects::codec(self.upstream)?.decoder)();
+                decoder.read_searches();
+                observer =
+                    Box::new(WatchingObserver { inner: observer, decoder, watch: CallWatch::new(expected) });
+            }
+            return Some(BodyState::Stream(PassthroughStream::new(observer)));
         }
         let retained = Arc::clone(&self.retained);
         let options = EncoderOptions { show_usage: self.wants_usage, created_s: self.now_s, retained };

@@ -32,6 +32,9 @@ pub struct ModelRules {
     /// 32,000.
     #[schemars(range(min = 1))]
     pub default_cap: Option<u32>,
+    /// The lowest output cap that the model accepts. A translated request with a lower one gets this. Defaults to 1.
+    #[schemars(range(min = 1, max = 255))]
+    pub min_cap: Option<u8>,
     /// The reasoning efforts that the model accepts. Any other becomes the nearest of these, and with an empty list
     /// none is sent. Defaults to all. At most 7.
     #[schemars(with = "Option<Vec<Effort>>", length(max = 7))]
@@ -45,8 +48,8 @@ pub struct ModelRules {
     /// Which sampling parameters the model accepts. Defaults to All.
     pub samplers: Option<Samplers>,
     /// The optional fields that the model rejects, by their names in Chat Completions. They are dropped and reported,
-    /// except `stop`, which the gateway applies itself. At most 18.
-    #[schemars(with = "Option<Vec<Hint>>", length(max = 18))]
+    /// except `stop`, which the gateway applies itself. `strict` is that of tools. At most 19.
+    #[schemars(with = "Option<Vec<Hint>>", length(max = 19))]
     pub rejected_fields: Option<Hints>,
     /// The max number of stop sequences. The gateway applies further ones itself. Defaults to no limit.
     pub max_stop_sequences: Option<u8>,
@@ -54,6 +57,11 @@ pub struct ModelRules {
     pub system_messages: Option<SystemMessages>,
     /// Whether a conversation may end with an assistant message. Defaults to true.
     pub accepts_prefill: Option<bool>,
+    /// Whether a tool call can be forced. If not, the model is asked for the call, and a response without it is an error.
+    /// Defaults to true.
+    pub accepts_forced_tools: Option<bool>,
+    /// Whether a user message may directly follow a tool result in Chat Completions. Defaults to true.
+    pub accepts_user_after_tool: Option<bool>,
     /// The form of tool call IDs in Chat Completions. Defaults to Any.
     pub tool_call_ids: Option<ToolCallIds>,
     /// Whether earlier thinking is sent back as `reasoning_content`. Defaults to Never.
@@ -224,6 +232,7 @@ impl ModelRules {
             stores_responses: self.stores_responses.or(other.stores_responses),
             cap_field: self.cap_field.or(other.cap_field),
             default_cap: self.default_cap.or(other.default_cap),
+            min_cap: self.min_cap.or(other.min_cap),
             efforts: self.efforts.or(other.efforts),
             thinking: self.thinking.or(other.thinking),
             thinking_budget: self.thinking_budget.or(other.thinking_budget),
@@ -233,6 +242,8 @@ impl ModelRules {
             max_stop_sequences: self.max_stop_sequences.or(other.max_stop_sequences),
             system_messages: self.system_messages.or(other.system_messages),
             accepts_prefill: self.accepts_prefill.or(other.accepts_prefill),
+            accepts_forced_tools: self.accepts_forced_tools.or(other.accepts_forced_tools),
+            accepts_user_after_tool: self.accepts_user_after_tool.or(other.accepts_user_after_tool),
             tool_call_ids: self.tool_call_ids.or(other.tool_call_ids),
             reasoning_replay: self.reasoning_replay.or(other.reasoning_replay),
             needs_signatures: self.needs_signatures.or(other.needs_signatures),

@@ -57,11 +57,12 @@ pub enum Hint {
     PromptCacheKey,
     PromptCacheOptions,
     PromptCacheRetention,
+    Strict,
 }
 
 impl Hint {
     /// Every hint with its name, in the order of the variants.
-    const ALL: [(Self, &str); 18] = [
+    const ALL: [(Self, &str); 19] = [
         (Self::Temperature, "temperature"),
         (Self::TopP, "top_p"),
         (Self::TopK, "top_k"),
@@ -80,6 +81,7 @@ impl Hint {
         (Self::PromptCacheKey, "prompt_cache_key"),
         (Self::PromptCacheOptions, "prompt_cache_options"),
         (Self::PromptCacheRetention, "prompt_cache_retention"),
+        (Self::Strict, "strict"),
     ];
 
     /// The field's name in Chat Completions.

@@ -130,6 +130,8 @@ pub(super) fn read(
         Effect::None => (None, None),
     };
     let facts = facts(entry, layer);
+    date(".shutdownDate", entry.shutdown_date.as_ref())?;
+    let shutdown = entry.shutdown_date.as_ref().map(|date| Arc::from(&**date));
     let rules = rules::read(entry)?.map(Arc::new);
     let row = |model: &Pattern| PriceRow {
         model: if layer == PriceLayer::Catalog { model.to_ascii_lowercase() } else { model.to_string() },
@@ -139,6 +141,7 @@ pub(super) fn read(
         price: price.clone(),
         change: change.clone(),
         facts,
+        shutdown: shutdown.clone(),
         rules: rules.clone(),
     };
     Ok(models.iter().map(row).collect())
@@ -181,6 +184,10 @@ fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
         max_output_tokens: _,
         hidden_reasoning: _,
         on_disconnect: _,
+        shutdown_date: _,
+        half_price_batches: _,
+        discounted_windows: _,
+        preview_search_percent: _,
         image_tokens: _,
         rules: _,
         rules_of: _,
@@ -317,6 +324,9 @@ fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
         hidden_reasoning: entry.hidden_reasoning,
         on_disconnect: entry.on_disconnect,
         images: entry.image_tokens.map(images),
+        half_price_batches: entry.half_price_batches,
+        discounted_windows: entry.discounted_windows,
+        preview_search_percent: entry.preview_search_percent,
     }
 }
 

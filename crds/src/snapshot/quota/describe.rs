@@ -130,7 +130,7 @@ impl Display for PriceScope {
 
 impl Display for PriceRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { model, scope, from_day, until_day, price, change, facts, rules } = self;
+        let Self { model, scope, from_day, until_day, price, change, facts, shutdown, rules } = self;
         write!(f, "price {model}{scope}")?;
         if let Some(day) = from_day {
             write!(f, " from day {day}")?;
@@ -140,6 +140,9 @@ impl Display for PriceRow {
         }
         if *facts != ModelFacts::default() {
             write!(f, " with {facts:?}")?;
+        }
+        if let Some(date) = shutdown {
+            write!(f, " shut down on {date}")?;
         }
         if let Some(rules) = rules {
             write!(f, " with {rules:?}")?;

@@ -21,6 +21,7 @@ mod price_change;
 mod prices;
 mod rank;
 mod request;
+mod retirements;
 mod rules;
 mod unmetered;
 mod vendors;
@@ -35,6 +36,7 @@ pub use price::{Price, PriceOrigin};
 pub use prices::{FoundPrice, OwnPrices, PriceTable};
 pub(crate) use rank::{Position, Tier};
 pub use request::{BudgetRequest, NO_SESSION};
+pub use retirements::{ModelUse, Retirement};
 
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use capacity::{ClassSelector, short_name};

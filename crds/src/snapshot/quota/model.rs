@@ -19,6 +19,9 @@ pub struct ModelFacts {
     pub(crate) hidden_reasoning: Option<bool>,
     pub(crate) on_disconnect: Option<OnDisconnect>,
     pub(crate) images: Option<ImageRule>,
+    pub(crate) half_price_batches: Option<bool>,
+    pub(crate) discounted_windows: Option<bool>,
+    pub(crate) preview_search_percent: Option<u16>,
 }
 
 impl ModelFacts {
@@ -63,6 +66,21 @@ impl ModelFacts {
         self.images.unwrap_or(ImageRule::UNKNOWN)
     }
 
+    /// Whether a batch costs half.
+    pub fn has_half_price_batches(&self) -> bool {
+        self.half_price_batches == Some(true)
+    }
+
+    /// Whether OpenAI's discounted completion windows apply.
+    pub fn has_discounted_windows(&self) -> bool {
+        self.discounted_windows == Some(true)
+    }
+
+    /// What a search with OpenAI's preview tool costs, as a percentage of the fee for a web search.
+    pub fn preview_search_percent(&self) -> Option<u64> {
+        self.preview_search_percent.map(u64::from)
+    }
+
     /// Fills in unknown values from `other`.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
@@ -72,6 +90,9 @@ impl ModelFacts {
             hidden_reasoning: self.hidden_reasoning.or(other.hidden_reasoning),
             on_disconnect: self.on_disconnect.or(other.on_disconnect),
             images: self.images.or(other.images),
+            half_price_batches: self.half_price_batches.or(other.half_price_batches),
+            discounted_windows: self.discounted_windows.or(other.discounted_windows),
+            preview_search_percent: self.preview_search_percent.or(other.preview_search_percent),
         }
     }
 }

@@ -62,6 +62,8 @@ pub(crate) struct PriceRow {
     /// A discount or a patch, which changes the price of another row. A row has this or `price`, never both.
     pub(crate) change: Option<Arc<PriceChange>>,
     pub(crate) facts: ModelFacts,
+    /// The day on which the model shuts down, as YYYY-MM-DD.
+    pub(crate) shutdown: Option<Arc<str>>,
     pub(crate) rules: Option<Arc<EntryRules>>,
 }
 
@@ -168,8 +170,13 @@ impl PriceTable {
         let merge = |facts: ModelFacts, row: &PriceRow| facts.or(row.facts);
         let facts = self.rows_for(backend, model, day).fold(ModelFacts::default(), merge);
 
-        // What happens after a disconnect depends on who serves the model, so it is not taken from the maker.
-        facts.or(ModelFacts { on_disconnect: backend.on_disconnect, ..self.makers_facts(query) })
+        // Discounts, and what happens after a disconnect, depend on who serves the model. They are not the maker's.
+        facts.or(ModelFacts {
+            on_disconnect: backend.on_disconnect,
+            half_price_batches: None,
+            discounted_windows: None,
+            ..self.makers_facts(query)
+        })
     }
 
     /// The facts of a model in the catalog of its maker.

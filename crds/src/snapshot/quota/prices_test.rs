@@ -50,6 +50,7 @@ fn row(version: &str, model: &str, of: PriceScope) -> PriceRow {
         price: Some(Arc::new(Price { version: version.to_owned(), prices, ..Price::default() })),
         change: None,
         facts: ModelFacts::default(),
+        shutdown: None,
         rules: None,
     }
 }

@@ -37,7 +37,7 @@ export const modelsPage = () => {
     choice.element.form?.querySelector("textarea")?.focus();
   };
   const list = live(async () => {
-    const { models, refused, needs_key } = await get("/v1/models");
+    const { models, refused, needs_key, retirements } = await get("/v1/models");
     choice.offer(models);
     key.hidden = !needs_key;
     const wanted = chosen("models_search").toLowerCase().split(/\s+/);
@@ -56,6 +56,7 @@ export const modelsPage = () => {
           : "Enter an API key below to see its models.";
     return [
       refused !== null && notes([advice]),
+      retirements.length > 0 && notes(retirements),
       table(
         [["Model", "text"], ...numbers, ["Health", "wrap"], ["Actions", "actions"]],
         rows,

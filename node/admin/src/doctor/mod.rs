@@ -83,6 +83,7 @@ pub(super) async fn report(AdminRequest { admin, .. }: AdminRequest) -> Json<Rep
     let checks = Check::ALL.map(Extensible::Known).into();
     let (catalog, price_warning) = super::prices::status(&config.view.resources);
     all_warnings.extend(warnings(member, &config.snapshot, price_warning));
+    all_warnings.extend(super::retirements::warnings(&admin).await);
     Json(Report {
         checks,
         passed,
@@ -103,12 +104,7 @@ fn warnings(member: &Member, snapshot: &Snapshot, price_warning: Option<String>)
     let mut warnings = snapshot.unmetered_routes();
     warnings.extend(price_warning);
     warnings.extend(super::cluster_keys::warnings(member));
-    for backend in &*snapshot.backends {
-        if let Some((preset, day)) = backend.closed_preset() {
-            warnings
-                .push(format!("the backend {} uses {preset}, whose service closed on {day}", backend.name));
-        }
-    }
+    warnings.extend(snapshot.backends.iter().filter_map(|backend| backend.closed_preset_warning()));
     warnings
 }
 

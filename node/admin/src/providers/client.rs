@@ -107,6 +107,10 @@ impl<'a> Client<'a> {
         self.send(Method::POST, path, &self.authentication).await
     }
 
+    pub(super) async fn post_without_credential(&self, path: &str) -> Result<Reply, Failure> {
+        self.send(Method::POST, path, &Authentication::None).await
+    }
+
     async fn send(
         &self,
         method: Method,

@@ -288,7 +288,13 @@ fn bedrock_spec(
     values: &FieldValues,
     credential: Option<&Credential>,
 ) -> Result<Value, Failure> {
-    let public = format!("https://bedrock-runtime.{}.amazonaws.com", identifier(values, REGION)?);
+    let region = identifier(values, REGION)?;
+    let origin = |is_fips| tollgate_crds::providers::aws_origin("bedrock-runtime", region, is_fips);
+    let is_fips = match &url {
+        Some(url) => url.origin == origin(true),
+        None => std::env::var("AWS_USE_FIPS_ENDPOINT").is_ok_and(|value| value.eq_ignore_ascii_case("true")),
+    };
+    let public = origin(is_fips);
     Ok(json!({"url": cloud_endpoint(url, public, credential)?, "schema": {"name": "AWSBedrock"}}))
 }
 

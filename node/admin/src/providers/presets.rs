@@ -192,8 +192,8 @@ pub(super) fn settings(backend: &Backend) -> FieldValues {
     }
     if let Some(aws) = &backend.aws {
         values.insert(REGION.to_owned(), aws.region.clone());
-    } else if let Some(region) = values.get(URL).and_then(|url| bedrock_region(url)) {
-        values.insert(REGION.to_owned(), region);
+    } else if let Some(region) = values.get(URL).and_then(|url| providers::bedrock_region(url)) {
+        values.insert(REGION.to_owned(), region.to_owned());
     }
     values
 }
@@ -206,11 +206,6 @@ pub(super) fn has_credential(backend: &Backend) -> bool {
 /// Whether the backend signs with access keys that a Secret holds.
 pub(super) const fn has_access_keys(backend: &Backend) -> bool {
     matches!(backend.aws, Some(Aws { source: AwsSource::Keys(_), .. }))
-}
-
-fn bedrock_region(url: &str) -> Option<String> {
-    let region = url.strip_prefix("https://bedrock-runtime.")?.strip_suffix(".amazonaws.com")?;
-    Some(region.to_owned())
 }
 
 fn named_fields(provider: &Provider) -> Vec<PresetField> {

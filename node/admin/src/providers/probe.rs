@@ -10,7 +10,10 @@ use http::StatusCode;
 use serde_json::Value;
 use tollgate_admin_types::providers::ConnectionTest;
 use tollgate_api::endpoint::Schema;
+use tollgate_api::exchange::effective_status;
 use tollgate_crds::Google;
+use tollgate_crds::catalog::claims::newest_model;
+use tollgate_crds::providers::bedrock_region;
 
 use super::client::{Client, Reply, Subject};
 use super::failure::{Cause, Failure};
@@ -21,6 +24,18 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_PAGES: usize = 10;
 const MAX_MODELS: usize = 5_000;
 const MAX_NAME_BYTES: usize = 256;
+
+/// The time limit for a host that model requests do not need. A firewall may drop its packets.
+const OPTIONAL_HOST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a test has found out about a provider that it does not refuse.
+#[derive(Default)]
+struct Findings {
+    /// `None` if the provider does not list its models.
+    models: Option<Vec<String>>,
+    /// Why the test cannot tell whether the credential works.
+    doubt: Option<&'static str>,
+}
 
 /// The names of a provider's models. `None` if it works, but does not list them.
 type Listed = Result<Option<Vec<String>>, Failure>;
@@ -51,8 +66,8 @@ pub(super) async fn run(subject: Subject<'_>) -> ConnectionTest {
     let timed_out =
         || Cause::Unreachable.because(format!("The provider did not respond within {TIMEOUT:?}."));
     let listed = tokio::time::timeout(TIMEOUT, list(subject)).await;
-    let names = match listed.unwrap_or_else(|_| Err(timed_out())) {
-        Ok(names) => names,
+    let Findings { models: names, doubt } = match listed.unwrap_or_else(|_| Err(timed_out())) {
+        Ok(findings) => findings,
         Err(failure) => return failed(failure),
     };
 
@@ -61,13 +76,16 @@ pub(super) async fn run(subject: Subject<'_>) -> ConnectionTest {
         |name: &String| (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control);
     let sorted: BTreeSet<String> = names.into_iter().flatten().filter(is_name).collect();
     let models: Vec<String> = sorted.into_iter().take(MAX_MODELS).collect();
-    let message = match models.len() {
+    let mut message = match models.len() {
         _ if !lists_models => {
             "Connected. The provider does not list its models, so enter their names.".to_owned()
         }
         1 => "Connected. The provider lists 1 model.".to_owned(),
         count => format!("Connected. The provider lists {count} models."),
     };
+    if let Some(doubt) = doubt {
+        message = format!("{message} The test cannot tell whether the credential works, because {doubt}.");
+    }
     ConnectionTest { is_ok: true, cause: None, message, models, lists_models }
 }
 
@@ -75,15 +93,15 @@ pub(super) fn failed(Failure { cause, message }: Failure) -> ConnectionTest {
     ConnectionTest { cause: Some(cause.name().to_owned()), message, ..ConnectionTest::default() }
 }
 
-async fn list(subject: Subject<'_>) -> Listed {
+async fn list(subject: Subject<'_>) -> Result<Findings, Failure> {
     let backend = subject.backend;
     let mut client = Client::connect(subject).await?;
     let prefix = |default: &str| presets::prefix(backend).unwrap_or_else(|| default.to_owned());
-    match (backend.schema, &backend.google) {
-        (Schema::OpenAi, _) => openai(&client, &prefix("/v1")).await,
+    let listed = match (backend.schema, &backend.google) {
+        (Schema::OpenAi, _) => return openai(&client, &prefix("/v1")).await,
         (Schema::AzureOpenAi, _) => azure(&client).await,
         (Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi, _) => bedrock(client).await,
-        (Schema::GcpVertexAi | Schema::GcpAnthropic, Some(google)) => vertex(&client, google).await,
+        (Schema::GcpVertexAi | Schema::GcpAnthropic, Some(google)) => return vertex(&client, google).await,
         // Anthropic, "List Models": a page has at most 1,000.
         (Schema::Anthropic, _) => {
             client.add_header("anthropic-version", "2023-06-01");
@@ -104,32 +122,44 @@ async fn list(subject: Subject<'_>) -> Listed {
             let path = format!("{}/v1/models?page_size=1000", prefix("").trim_end_matches("/v2"));
             pages(&client, &path, &format).await.map(Some)
         }
-        (Schema::GcpAnthropic | Schema::TypeSafe, _) => Err(Cause::UnexpectedResponse
-            .because("The server accepts connections, but its API has no free test.")),
-    }
+        (Schema::GcpAnthropic | Schema::TypeSafe, _) => {
+            return Ok(Findings { models: None, doubt: Some("this API has no free request") });
+        }
+    };
+    Ok(Findings { models: listed?, doubt: None })
 }
 
-async fn openai(client: &Client<'_>, prefix: &str) -> Listed {
-    let models = format!("{prefix}/models");
-    let chat = format!("{prefix}/chat/completions");
-    let listed = list_or_check(client, &models, &chat).await;
-    if listed.as_ref().is_err_and(|failure| failure.cause == Cause::NotFound) {
+async fn openai(client: &Client<'_>, prefix: &str) -> Result<Findings, Failure> {
+    let path = |operation: &str| client.backend.operation_path(format!("{prefix}/{operation}"));
+    let models = path("models");
+    let chat = path("chat/completions");
+    let is_not_found =
+        |listed: &Listed| listed.as_ref().is_err_and(|failure| failure.cause == Cause::NotFound);
+    let mut listed = list_or_check(client, &models, &chat).await;
+    // Voyage has neither a list nor chat.
+    if is_not_found(&listed) {
+        listed = check(client, &path("embeddings")).await;
+    }
+    if is_not_found(&listed) {
         return Err(wrong_path(client, prefix).await);
     }
-    if !matches!(listed, Ok(Some(_))) {
-        return listed;
-    }
+    let mut findings = Findings { models: listed?, doubt: None };
     // A list that anybody can read says nothing about the key, so the chat operation checks it. llama.cpp has such a
-    // list (`public_endpoints` in its server).
-    let is_list_public =
-        !client.has_credential() || client.get_without_credential(&models).await?.status.is_success();
+    // list (`public_endpoints` in its server), and so has NVIDIA, which rejects a key with 403.
+    let is_list_public = findings.models.is_some()
+        && (!client.has_credential() || client.get_without_credential(&models).await?.status.is_success());
     if is_list_public {
         let reply = client.post_nothing(&chat).await?;
-        if reply.status == StatusCode::UNAUTHORIZED {
+        if matches!(effective_status(reply.status, &reply.body).as_u16(), 401 | 403) {
             return Err(refusal(client, &chat, &reply));
         }
+        if client.has_credential()
+            && !matches!(client.post_without_credential(&chat).await?.status.as_u16(), 401 | 403)
+        {
+            findings.doubt = Some("the server responds alike without it");
+        }
     }
-    listed
+    Ok(findings)
 }
 
 /// Lists the models in OpenAI's format. Without a list, an empty request to `operation` checks the URL and the key.
@@ -140,8 +170,14 @@ async fn list_or_check(client: &Client<'_>, models: &str, operation: &str) -> Li
     if !has_no_list {
         return names(client, models, &reply, &OPENAI_LIST).map(Some);
     }
+    check(client, operation).await
+}
+
+/// Checks the URL and the key with an empty request to `operation`.
+async fn check(client: &Client<'_>, operation: &str) -> Listed {
     let reply = client.post_nothing(operation).await?;
-    if matches!(reply.status.as_u16(), 400 | 422) && reply.json().is_object() {
+    let is_key_rejected = effective_status(reply.status, &reply.body) == StatusCode::UNAUTHORIZED;
+    if matches!(reply.status.as_u16(), 400 | 422) && reply.json().is_object() && !is_key_rejected {
         return Ok(None);
     }
     Err(refusal(client, operation, &reply))
@@ -176,23 +212,27 @@ async fn azure(client: &Client<'_>) -> Listed {
 /// Amazon Bedrock, "ListFoundationModels" and "ListInferenceProfiles". They belong to the control plane, whose host is
 /// `bedrock.REGION` instead of `bedrock-runtime.REGION`. Many models can be called only through a profile.
 async fn bedrock(mut client: Client<'_>) -> Listed {
-    let is_public =
-        client.origin.starts_with("https://bedrock-runtime.") && client.origin.ends_with(".amazonaws.com");
-    if is_public {
-        client.switch_to(client.origin.replacen("bedrock-runtime.", "bedrock.", 1))?;
-    }
+    let runtime = client.origin.clone();
+    let is_public = bedrock_region(&runtime).is_some();
     let path = "/foundation-models?byInferenceType=ON_DEMAND";
-    let reply = client.get(path).await?;
+    let reply = if is_public {
+        client.switch_to(runtime.replacen("bedrock-runtime", "bedrock", 1))?;
+        // A VPC endpoint or a proxy may lead only to the runtime.
+        let Ok(Ok(reply)) = tokio::time::timeout(OPTIONAL_HOST_TIMEOUT, client.get(path)).await else {
+            client.switch_to(runtime)?;
+            return bedrock_runtime(&client).await;
+        };
+        reply
+    } else {
+        client.get(path).await?
+    };
     // IAM has recognized the keys, whose policy may allow only calls to models.
     if reply.status == StatusCode::FORBIDDEN && reply.mentions("is not authorized to perform") {
         return Ok(None);
     }
-    // A private endpoint serves only the runtime. "ListAsyncInvokes" is free there.
+    // A private endpoint serves only the runtime.
     if reply.status == StatusCode::NOT_FOUND && !is_public {
-        let path = "/async-invoke?maxResults=1";
-        let reply = client.get(path).await?;
-        let is_recognized = reply.status.is_success() || reply.mentions("is not authorized to perform");
-        return if is_recognized { Ok(None) } else { Err(refusal(&client, path, &reply)) };
+        return bedrock_runtime(&client).await;
     }
 
     let mut models =
@@ -204,20 +244,36 @@ async fn bedrock(mut client: Client<'_>) -> Listed {
     Ok(Some(models))
 }
 
-/// Vertex AI, "publishers.models.list", which only v1beta1 has. Any account can read it, so an empty request to count
-/// tokens checks the account's access to the project.
-async fn vertex(client: &Client<'_>, Google { project, region, .. }: &Google) -> Listed {
+/// Checks the credential at Bedrock's runtime, where "ListAsyncInvokes" is free.
+async fn bedrock_runtime(client: &Client<'_>) -> Listed {
+    let path = "/async-invoke?maxResults=1";
+    let reply = client.get(path).await?;
+    let is_recognized = reply.status.is_success() || reply.mentions("is not authorized to perform");
+    if is_recognized { Ok(None) } else { Err(refusal(client, path, &reply)) }
+}
+
+/// Vertex AI, "publishers.models.list", which only v1beta1 has. It says nothing about a project, so an empty request to
+/// count tokens checks the account's access to that.
+async fn vertex(client: &Client<'_>, Google { project, region, .. }: &Google) -> Result<Findings, Failure> {
     let is_claude = client.backend.schema == Schema::GcpAnthropic;
     let publisher = if is_claude { "anthropic" } else { "google" };
     let format = ListFormat { items: "publisherModels", name: "name", next: GOOGLE_PAGES };
-    let listed =
-        pages(client, &format!("/v1beta1/publishers/{publisher}/models?pageSize=100"), &format).await?;
-    let mut models = last_segments(&listed);
+    let list = format!("/v1beta1/publishers/{publisher}/models?pageSize=100");
+    let mut models = match pages(client, &list, &format).await {
+        Ok(listed) => Some(last_segments(&listed)),
+        // A person's credentials need a quota project for the list, but not for model requests.
+        Err(_) if client.get(&list).await?.status == StatusCode::FORBIDDEN => None,
+        Err(failure) => return Err(failure),
+    };
     // Model Garden also lists models that must be deployed first.
-    models
-        .retain(|name| ["gemini", "claude", "text-embedding"].iter().any(|family| name.starts_with(family)));
+    if let Some(names) = &mut models {
+        names.retain(|name| {
+            ["gemini", "claude", "text-embedding"].iter().any(|family| name.starts_with(family))
+        });
+    }
 
-    let Some(first) = models.first() else { return Ok(Some(models)) };
+    let listed = models.iter().flatten().next().map(String::as_str);
+    let first = listed.or_else(|| newest_model("google", "gemini-", "-flash")).unwrap_or_default();
     let operation =
         if is_claude { "count-tokens:rawPredict".to_owned() } else { format!("{first}:countTokens") };
     let path = format!("/v1/projects/{project}/locations/{region}/publishers/{publisher}/models/{operation}");
@@ -228,7 +284,7 @@ async fn vertex(client: &Client<'_>, Google { project, region, .. }: &Google) ->
              API is enabled, and that the account has the role Vertex AI User."
         )));
     }
-    Ok(Some(models))
+    Ok(Findings { models, doubt: None })
 }
 
 /// Reads all pages of a list. `path` has a query.
@@ -282,6 +338,10 @@ fn refusal(client: &Client<'_>, path: &str, reply: &Reply) -> Failure {
     let is_bad_key = status == StatusCode::BAD_REQUEST && reply.mentions("API key");
     let is_denied = is_bad_key || matches!(status.as_u16(), 401 | 403);
     match status.as_u16() {
+        400 if reply.mentions("anthropic-workspace-id") => Cause::Credential.because(
+            "This key is for several workspaces, so requests must name one. Use a key of one workspace, or set the \
+             header anthropic-workspace-id in the backend's headerMutation.",
+        ),
         _ if is_denied && !client.has_credential() => {
             Cause::Credential.because(format!("The server requires an API key ({status}), and none was given."))
         }

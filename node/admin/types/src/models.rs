@@ -17,6 +17,8 @@ pub struct ModelList {
     /// Why the caller's credential is refused. Admins and read-only users without a key then get all models.
     pub refused: Option<String>,
     pub models: Vec<Model>,
+    /// A warning for each route to a model that shuts down within 60 days. Only admins and read-only users get them.
+    pub retirements: Vec<String>,
 }
 
 /// A model that clients can request.
@@ -32,7 +34,7 @@ pub struct Model {
     pub prices: Option<Prices>,
     /// `available`, `degraded` if only some of its backends are, or `unavailable`, as this node sees it.
     pub health: String,
-    /// The health of its backends together.
+    /// The health of its backends together. The error rate and the latency are of those that serve it now.
     #[serde(flatten)]
     pub condition: crate::backends::Health,
 }

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use tollgate_api::bound::DEFAULT_FALLBACK;
 use tollgate_api::terms::{BillingTerms, TermValue};
-use tollgate_crds::catalog::discounts;
 use tollgate_crds::{
     Candidate, CompiledBudget, Cost, CostInputs, Price, PriceOrigin, PriceTable, ReservationMode, Rule,
 };
@@ -87,9 +86,9 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// Switches to the batch prices of `model`. Only Anthropic's guide says that its discount includes cached input.
-    pub(crate) fn for_batch(self, model: &str) -> Self {
-        let is_half_price = discounts::has_half_price_batches(self.candidate.backend.schema, model);
+    /// Switches to the batch prices. Only Anthropic's guide says that its discount includes cached input.
+    pub(crate) fn for_batch(self) -> Self {
+        let is_half_price = self.account.facts.has_half_price_batches();
         Self {
             terms: BillingTerms { tier: TermValue::new("batch"), ..self.terms },
             is_batch: true,
@@ -114,10 +113,16 @@ impl<'a> Bill<'a> {
         if price.has_term(self.terms.tier) {
             return None;
         }
-        let model = self.candidate.model(&self.account.key.model);
-        let is_discounted = discounts::has_completion_windows(self.candidate.backend.schema, &model);
+        let is_discounted = self.account.facts.has_discounted_windows();
         // `NANO_USD` is one billion.
         is_discounted.then_some(percent * (NANO_USD / 100))
+    }
+
+    /// What a search with OpenAI's preview tool costs, as a percentage of the catalog's fee for a web search. The
+    /// operator's own fee applies to both tools.
+    pub(crate) fn preview_search_percent(&self) -> Option<u64> {
+        let is_listed = self.price.is_some_and(|price| price.origin != PriceOrigin::Own);
+        self.account.facts.preview_search_percent().filter(|_| is_listed)
     }
 
     /// The price of another `model` at the same backend. For `None`, or if the provider chooses the fallback model,

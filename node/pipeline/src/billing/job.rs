@@ -407,7 +407,7 @@ impl JobMeter<'_> {
         let tier = TermValue::new(model.window.as_deref().unwrap_or_default());
         let terms = BillingTerms { tier, ..BillingTerms::default() }.billed(stats.terms);
         let bill = Bill::new(self.served_by, &account, &quota.prices, terms);
-        let bill = if self.is_batch { bill.for_batch(&model.upstream) } else { bill };
+        let bill = if self.is_batch { bill.for_batch() } else { bill };
 
         // If the response does not report its input, the average of the model's reserved input is assumed.
         let typical_input = model.max.usage.input / model.max.requests.max(1);

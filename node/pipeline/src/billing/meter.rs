@@ -90,8 +90,8 @@ fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
     let observed = stats.output_events.max(stats.output_bytes.div_ceil(TYPICAL_BYTES_PER_TOKEN));
     let observed = stats.estimate.map_or(observed, |likely| likely.output.max(observed));
     let input = stats.estimate.map_or(typical_input, |likely| likely.input);
-    match stats.usage {
-        Some(reported) if stats.complete && reported.input > 0 => {
+    match stats.billed_usage() {
+        Some(reported) if stats.has_final_usage() && reported.input > 0 => {
             (from_api_usage(reported), Certainty::Reported)
         }
         Some(reported) => {
@@ -101,7 +101,7 @@ fn usage(stats: &ResponseStats, typical_input: u64) -> (Usage, Certainty) {
                 usage.input = input;
             }
             // Anthropic reports the input at the start of a stream. The output so far is at least what was observed.
-            if !stats.complete {
+            if !stats.has_final_usage() {
                 usage.output = usage.output.max(observed);
             }
             usage.total = usage.input.saturating_add(usage.output);

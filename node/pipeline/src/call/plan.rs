@@ -87,6 +87,13 @@ impl Plan {
             && self.caller.may_use(candidate)
             && !self.config.disabled.contains(&candidate.backend.name)
     }
+
+    /// What the call's model accepts at a candidate.
+    pub(crate) fn model_rules(&self, call: &Call, candidate: usize) -> ModelRules {
+        let candidate = &self.rule.candidates[candidate];
+        let model = candidate.model(call.model.name());
+        self.config.snapshot.quota.prices.rules(&candidate.backend, &model, clock::stamp().day())
+    }
 }
 
 /// A request with its plan: the input of the admit and send steps.
@@ -100,9 +107,7 @@ pub(crate) struct Routed<'a> {
 impl<'a> Routed<'a> {
     /// Looks up what a candidate's model accepts. A reservation's account has the result cached.
     pub(crate) fn model_rules(self, candidate: usize) -> ModelRules {
-        let candidate = &self.plan.rule.candidates[candidate];
-        let model = candidate.model(self.call.model.name());
-        self.plan.config.snapshot.quota.prices.rules(&candidate.backend, &model, clock::stamp().day())
+        self.plan.model_rules(self.call, candidate)
     }
 
     /// The request as budgets and Capacities match it.

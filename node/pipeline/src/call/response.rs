@@ -22,6 +22,7 @@ use tollgate_ratelimit::capacity::Flow;
 use tollgate_runtime::compute::Owner;
 use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_upstream::StreamPermit;
+use tollgate_upstream::cache_use::CacheWatch;
 use tollgate_upstream::keys::KeyGuard;
 use tollgate_upstream::monitor::{Abandonment, Observation};
 use tollgate_upstream::redact::Redactor;
@@ -58,6 +59,8 @@ pub(crate) struct ResponseGuards {
     pub(crate) key: Option<KeyGuard>,
     /// Reports the response's progress to the health tracking of its endpoint.
     pub(crate) observation: Observation,
+    /// Set if the gateway places the request's cache markers.
+    pub(crate) cache_watch: Option<CacheWatch>,
 }
 
 /// A response body.

@@ -1,6 +1,7 @@
 //! A model call in the form that one backend receives. The translate step builds a [`PreparedRequest`] from the call
 //! and its [`RequestOptions`], and the send step sends it to one of the backend's endpoints after another.
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use tollgate_api::edit::Segments;
@@ -26,6 +27,8 @@ pub(crate) struct PreparedRequest {
     /// The output cap that the gateway chose. If the upstream rejects it as too high, the request is retried with half.
     pub(crate) output_cap: Option<u64>,
     pub(crate) is_translated: bool,
+    /// The client's body with the carried state that this request has.
+    pub(crate) source: Bytes,
     /// Counts a translated `body` toward the node's memory limit until it is dropped.
     pub(crate) memory: Option<Permit>,
 }

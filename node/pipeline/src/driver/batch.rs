@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::HeaderValue;
 use tokio::sync::mpsc;
 use tollgate_api::error::Malformed;
+use tollgate_api::exchange::carried_state::Unusable;
 use tollgate_api::objects::upload::FILE_TYPE_HEADER;
 use tollgate_telemetry::context::RequestContext;
 
@@ -90,7 +91,7 @@ impl Authorized {
         // The line gets the output cap that its cost was computed with, if it needs one.
         let output_cap = admit::add_to_job(&mut cost.0, routed, candidate).await?;
         let options = RequestOptions { output_cap, ..RequestOptions::default() };
-        let source = ClientRequest { call, endpoint, body: &call.body };
+        let source = ClientRequest { call, endpoint, body: &call.body, unusable: &Unusable::default() };
         let rules = routed.model_rules(candidate);
         let prepared =
             translate::prepare(source, &plan.rule, &plan.rule.candidates[candidate], &rules, options).await?;

@@ -11,9 +11,14 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange::carried_state::{Fingerprint, Unusable};
 use tollgate_api::exchange::{ApiSupport, Target};
 use tollgate_api::model_rules::{Hint, ModelRules};
+use tollgate_api::objects::session;
+use tollgate_routing::stable_hash;
+use tollgate_runtime::compute::Effort;
 use tollgate_upstream::Upstream;
+use tollgate_upstream::cache_use::CacheWatch;
 use tollgate_upstream::rejected_hints::RequestKind;
 
 use super::attempts::{self, Exchange};
@@ -35,6 +40,9 @@ pub(super) struct ModelRequest<'a> {
     body: &'a Bytes,
     rules: Arc<ModelRules>,
     options: RequestOptions,
+    /// The carried state that the backend has rejected in this attempt.
+    rejected_state: Vec<Fingerprint>,
+    cache_watch: Option<CacheWatch>,
     /// The translated request, kept for the backend's next address after one has failed.
     unsent: Option<Box<Addressed<'a>>>,
     /// The backend's "unknown path" error for the requested API. It is set while Chat Completions is tried instead.
@@ -50,13 +58,18 @@ struct Subrequest<'a> {
 impl<'a> ModelRequest<'a> {
     /// A request without a reservation of its own.
     fn new(routed: Routed<'a>, candidate: usize, body: &'a Bytes) -> Self {
-        let rules = Arc::new(routed.model_rules(candidate));
+        Self::with_rules(routed, candidate, body, Arc::new(routed.model_rules(candidate)))
+    }
+
+    fn with_rules(routed: Routed<'a>, candidate: usize, body: &'a Bytes, rules: Arc<ModelRules>) -> Self {
         Self {
             routed,
             candidate,
             body,
             rules,
             options: RequestOptions::default(),
+            rejected_state: Vec::new(),
+            cache_watch: None,
             unsent: None,
             unknown_path: None,
         }
@@ -66,8 +79,7 @@ impl<'a> ModelRequest<'a> {
     pub(super) fn reserved(routed: Routed<'a>, candidate: usize, admission: &Admission) -> Self {
         let body = &routed.call.body;
         let Some(rules) = admission.model_rules() else { return Self::new(routed, candidate, body) };
-        let options = admission.request_options();
-        Self { routed, candidate, body, rules, options, unsent: None, unknown_path: None }
+        Self { options: admission.request_options(), ..Self::with_rules(routed, candidate, body, rules) }
     }
 
     pub(super) fn target<'t>(&'t self, attempt: &'t Attempt<'_>) -> Target<'t> {
@@ -83,13 +95,19 @@ impl<'a> ModelRequest<'a> {
         };
         // If the address fails and the backend has another, this leaves the request in `self.unsent`.
         match attempt.request(addressed, &mut self.unsent).await {
-            Ok(response) => {
+            Ok(mut response) => {
                 // Chat Completions worked where the requested API did not, so later calls go there directly. The
                 // compaction endpoint is an exception, because many servers lack it and have the rest of its API.
                 if self.unknown_path.is_some() && attempt.endpoint != Endpoint::Compact {
                     upstream.mark_chat_only(attempt.gateway.elapsed_ms());
                 }
                 self.remember_rejected_hints(attempt, upstream);
+                for state in &self.rejected_state {
+                    upstream.capabilities.rejected_state.record(attempt.request_kind(), *state);
+                }
+                if let Some(guards) = &mut response.guards {
+                    guards.cache_watch = self.cache_watch.take();
+                }
                 Ok(response)
             }
             // If Chat Completions is unknown too, the client gets the error for the API that it requested.
@@ -99,7 +117,7 @@ impl<'a> ModelRequest<'a> {
     }
 
     /// Prepares the next request after `error`. `next` is the change that the attempt loop has chosen: a smaller output
-    /// cap, omitting the fields that the gateway added, translating to Chat Completions, or another API key.
+    /// cap, omitting added fields or carried state, translating to Chat Completions, or another API key.
     pub(super) fn amend(&mut self, next: Next, error: AttemptError, tracking: &Tracking) {
         if let Next::Cap(cap) = next {
             self.options.output_cap = Some(cap);
@@ -109,6 +127,8 @@ impl<'a> ModelRequest<'a> {
                 upstream.capabilities.record_rejected(rejected);
             }
             self.options.rejected_fields = self.options.rejected_fields.union(rejected);
+        } else if let (Next::FewerFields, Some(Remedy::LessState(state))) = (next, error.remedy) {
+            self.rejected_state.push(state);
         } else if next == Next::ChatApi {
             // `remedy` is the change that an error suggests. It is cleared, so that Chat Completions is not tried again
             // if this error is returned later.
@@ -132,8 +152,12 @@ impl<'a> ModelRequest<'a> {
         let learned =
             upstream.capabilities.rejected_hints.of(attempt.request_kind(), attempt.gateway.elapsed_ms());
         rejected_fields.hints = rejected_fields.hints.union(learned);
+        self.cache_watch = self.watch_cache(attempt, upstream).await;
+        rejected_fields.last_cache_marker = self.cache_watch.as_ref().is_some_and(CacheWatch::writes_in_vain);
         let options = RequestOptions { api_support, rejected_fields, ..self.options };
-        let source = ClientRequest { call: attempt.call, endpoint: attempt.endpoint, body: self.body };
+        let unusable = &self.unusable_state(attempt, upstream);
+        let source =
+            ClientRequest { call: attempt.call, endpoint: attempt.endpoint, body: self.body, unusable };
         translate::prepare(source, &attempt.plan.rule, attempt.candidate(), &self.rules, options)
             .await
             .map_err(|refusal| {
@@ -145,6 +169,28 @@ impl<'a> ModelRequest<'a> {
                 };
                 self.first_error_or(AttemptError::new(refusal, cause))
             })
+    }
+
+    /// The conversation's state that came from another backend, or that this one has rejected.
+    fn unusable_state(&self, attempt: &Attempt<'_>, upstream: &Upstream) -> Unusable {
+        let scope = attempt.plan.objects.as_deref().map(|(scope, _)| scope);
+        let learned = upstream.capabilities.rejected_state.of(attempt.request_kind());
+        Unusable {
+            foreign: scope.map(|scope| scope.foreign_reasoning(attempt.candidate())).unwrap_or_default(),
+            rejected: learned.into_iter().chain(self.rejected_state.iter().copied()).collect(),
+            lacks_compaction: false,
+        }
+    }
+
+    /// The conversation's use of the prompt cache, if the gateway may add cache markers. Messages clients set their own.
+    async fn watch_cache(&self, attempt: &Attempt<'_>, upstream: &Upstream) -> Option<CacheWatch> {
+        if self.rules.needs_cache_markers != Some(true) || attempt.endpoint == Endpoint::Messages {
+            return None;
+        }
+        let consumer = attempt.plan.caller.consumer.name();
+        let hash = || session::hash(consumer, attempt.endpoint, &attempt.call.headers, self.body);
+        let conversation = attempt.call.memory.owner().run_sized(Effort::Skim, self.body.len(), hash).await?;
+        Some(upstream.capabilities.cache_use.watch(conversation ^ stable_hash(attempt.model.bytes())))
     }
 
     /// Records the optional fields without which the request has succeeded, so that later ones need no retry.

@@ -13,6 +13,7 @@
 //! tried. If the fallback fails too, the call returns to the primary after a backoff, and then to the fallback.
 
 use tollgate_api::exchange::Additions;
+use tollgate_api::exchange::carried_state::Fingerprint;
 
 /// The max number of API keys that are tried at one backend when keys are rejected or rate limited.
 const MAX_KEYS: u32 = 8;
@@ -65,6 +66,8 @@ pub(crate) enum Remedy {
     FittingCap(u64),
     /// The backend rejected these fields, which the gateway added or may leave out.
     FewerFields(Additions),
+    /// The backend rejected the state that the conversation carries, so this and the earlier state is left out.
+    LessState(Fingerprint),
 }
 
 /// A candidate's place in its rule.
@@ -81,7 +84,7 @@ pub(crate) struct Alternatives {
     /// The candidate that has failed.
     pub(crate) current: usize,
     pub(crate) role: Role,
-    /// A candidate that was passed over for its health: a primary, unless one has been tried, or a fallback that is slow.
+    /// A candidate that was passed over for its health: a primary, unless one has been tried, or a fallback as the last resort.
     pub(crate) avoided: Option<usize>,
     /// False if the node's retry budget is exhausted.
     pub(crate) may_add_load: bool,
@@ -282,8 +285,11 @@ impl Retries {
                 return Next::Cap((cap / 2).min(MAX_CAP));
             }
             Some(Remedy::FittingCap(cap)) => return Next::Cap(cap),
-            Some(Remedy::FewerFields(_)) if self.fields < MAX_FIELD_RETRIES => return Next::FewerFields,
-            Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields(_)) | None => {}
+            Some(Remedy::FewerFields(_) | Remedy::LessState(_)) if self.fields < MAX_FIELD_RETRIES => {
+                return Next::FewerFields;
+            }
+            Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields(_) | Remedy::LessState(_))
+            | None => {}
         }
         if cause == Cause::Key && alternatives.may_change_key && self.keys + 1 < MAX_KEYS {
             return Next::Key;

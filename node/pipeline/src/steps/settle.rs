@@ -223,6 +223,9 @@ impl Metered {
             None => Outcome::Abandoned,
         };
         guards.observation.end(outcome);
+        if let Some((watch, usage)) = guards.cache_watch.as_ref().zip(stats.usage) {
+            watch.record(usage.cached_input, usage.cache_creation_input);
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use http::HeaderValue;
 use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange::carried_state::{self, Carried, Unusable};
 use tollgate_api::exchange::{self, Target};
 use tollgate_api::model_rules::ModelRules;
 use tollgate_crds::{Candidate, Rule};
@@ -23,11 +24,13 @@ pub(crate) struct ClientRequest<'a> {
     pub(crate) endpoint: Endpoint,
     /// The client's body, or one part of a batch that was split.
     pub(crate) body: &'a Bytes,
+    /// The carried state that the backend is known not to accept.
+    pub(crate) unusable: &'a Unusable,
 }
 
 /// Builds the upstream request for `candidate`.
 pub(crate) async fn prepare(
-    request @ ClientRequest { call, endpoint, body }: ClientRequest<'_>,
+    request @ ClientRequest { call, endpoint, body, unusable }: ClientRequest<'_>,
     rule: &Rule,
     candidate: &Candidate,
     model_rules: &ModelRules,
@@ -39,7 +42,8 @@ pub(crate) async fn prepare(
     let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
     let memory = if is_decoded { Some(call.memory_to_parse(body).await?) } else { None };
     let effort = if is_decoded { Effort::Parse } else { Effort::Skim };
-    let build = || build(request, rule, candidate, &target);
+    let unusable = &Unusable { lacks_compaction: is_decoded, ..unusable.clone() };
+    let build = || build(ClientRequest { unusable, ..request }, rule, candidate, &target);
     let mut prepared = call.memory.owner().run_sized(effort, body.len(), build).await?;
     if let Some(mut memory) = memory {
         // The parsed request is gone by now, and only the translated body remains.
@@ -50,7 +54,7 @@ pub(crate) async fn prepare(
 }
 
 fn build(
-    ClientRequest { call, endpoint, body }: ClientRequest<'_>,
+    ClientRequest { call, endpoint, body, unusable }: ClientRequest<'_>,
     rule: &Rule,
     candidate: &Candidate,
     target: &Target<'_>,
@@ -66,8 +70,13 @@ fn build(
         exchange::without_betas(body, beta_flags(&call.headers).filter(is_removed))
     };
 
-    let upstream =
+    let Carried { body, removed } = carried_state::remove_unusable(endpoint, &body, unusable)
+        .unwrap_or(Carried { body, removed: Vec::new() });
+    let mut upstream =
         exchange::prepare(endpoint, &client, &body, &call.peek, target).map_err(Refusal::Untranslatable)?;
+    for kind in removed {
+        upstream.response_context.record_removed(kind);
+    }
     if rule.refuses_unknown_fields {
         // `dropped` lists the fields that the translation has left out.
         upstream.response_context.dropped().refuse_unknown().map_err(Refusal::Untranslatable)?;
@@ -91,7 +100,7 @@ fn build(
     // signed.
     credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;
     Ok(PreparedRequest {
-        path: upstream.path,
+        path: backend.operation_path(upstream.path),
         headers,
         body: upstream.body,
         response_context: upstream.response_context,
@@ -99,6 +108,7 @@ fn build(
         added_fields: upstream.added,
         output_cap: upstream.output_cap,
         is_translated: upstream.translated,
+        source: body,
         memory: None,
     })
 }

@@ -267,18 +267,21 @@ impl<'a> Pages<'a> {
 
         self.count += 1;
         let pairs: Vec<_> = self.filters.iter().cloned().chain(self.cursor.take()).collect();
+        let collection = self.path.last().copied().unwrap_or_default();
         let page = match self.account.get(&self.path, &pairs).await {
-            // The backend stores nothing, or nothing for this client.
-            Err(
-                Refusal::MissingCredential { .. }
-                | Refusal::Upstream {
-                    status:
-                        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
-                    ..
-                },
-            ) => return Ok(None),
+            Err(Refusal::Upstream {
+                status: StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
+                ..
+            }) => {
+                self.account.record_list(collection, false);
+                return Ok(None);
+            }
+            // The backend stores nothing for this client.
+            Err(Refusal::MissingCredential { .. }) => return Ok(None),
+            Err(_) if !self.account.may_store(collection) => return Ok(None),
             page => page?,
         };
+        self.account.record_list(collection, true);
 
         let (objects, cursor) =
             self.format.read(&page).ok_or_else(|| self.account.invalid("it is not a list"))?;

@@ -165,6 +165,16 @@ impl Detector {
         }
     }
 
+    /// Takes back what an attempt's lateness has added to the score.
+    pub(super) fn retract(&mut self, caller: CallerId, score: f32) {
+        self.run.score -= score;
+        if self.run.score <= 0.0 {
+            self.end_run();
+        } else if let Some(share) = self.run.share_of(caller) {
+            share.score = (share.score - score).max(0.0);
+        }
+    }
+
     /// What a fault adds to the score: the log-likelihood ratio of a degraded target and a normal one.
     pub(super) fn weight(&self, fault: Fault, ejection: Ejection) -> f32 {
         // The lowest rates make five errors, three cut streams or four overdue attempts in a row reach the limit.

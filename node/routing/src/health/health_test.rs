@@ -48,6 +48,22 @@ impl Bench {
 }
 
 #[test]
+fn a_late_response_is_no_fault_if_its_length_explains_it() {
+    for (tokens, expected) in [(2_000, Ready), (60, Impaired)] {
+        let mut bench = Bench { health: AddressHealth::default(), now_ms: 0 };
+        for (count, takes_ms, tokens) in [(40, 300, 60), (2, 30_000, tokens * 3)] {
+            for _ in 0..count {
+                let ticket = bench.health.begin(&request("bob"), bench.now_ms);
+                bench.wait(takes_ms.max(TICK_MS));
+                bench.health.whole_output(&ticket, tokens, bench.now_ms);
+                bench.health.end(ticket, Outcome::Succeeded, bench.now_ms);
+            }
+        }
+        assert_eq!(bench.readiness(&request("bob")), expected, "{tokens}");
+    }
+}
+
+#[test]
 fn a_few_faults_in_a_row_move_requests() {
     #[rustfmt::skip]
     let rows = [

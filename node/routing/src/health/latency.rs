@@ -22,7 +22,9 @@ const SAMPLE_INTERVAL_MS: u64 = 5_000;
 const MAX_CLASSES: usize = 32;
 /// The number of latest times that the picker compares between replicas.
 const RECENT_COUNT: usize = 5;
-/// Those times stop counting when a replica has been unused for this long, so that one request tries it again.
+/// The number of latest responses from which the usual time per token is taken.
+const PACE_COUNT: usize = 32;
+/// The latest times stop counting when a replica has been unused for this long, so that one request tries it again.
 const RECENT_LIFETIME_MS: u64 = 20_000;
 /// Prompts of up to this size form one class, and each further class ends at four times the size of the last.
 const SMALL_PROMPT_BYTES: usize = 4 * 1024;
@@ -59,6 +61,8 @@ struct History {
     overdue_after_ms: Option<u64>,
     /// The latest times, normal or not, for the picker.
     recent: Ring<RECENT_COUNT>,
+    /// The microseconds per output token of responses that arrive whole.
+    paces: Ring<PACE_COUNT>,
     last_used_ms: u64,
 }
 
@@ -119,6 +123,19 @@ impl Latencies {
         }
     }
 
+    /// Whether a whole response with this many tokens has taken about as long as usual for its length.
+    pub(super) fn is_usual_pace(&mut self, expectation: &Expectation, waited_ms: u32, tokens: u64) -> bool {
+        let usual = self.find(expectation.class).and_then(|history| history.paces.percentile(50));
+        usual.is_some_and(|usual| u64::from(pace(waited_ms, tokens)) <= u64::from(usual) * OVERDUE_FACTOR)
+    }
+
+    /// Adds a whole response's time per token to the usual ones.
+    pub(super) fn learn_pace(&mut self, expectation: &Expectation, waited_ms: u32, tokens: u64) {
+        if let Some(history) = self.find(expectation.class) {
+            history.paces.push(pace(waited_ms, tokens));
+        }
+    }
+
     /// Records that an attempt no longer waits for its first output.
     pub(super) fn end_wait(&mut self, expectation: &Expectation) {
         if expectation.is_in_cohort
@@ -157,10 +174,16 @@ impl Latencies {
             last_sample_ms: 0,
             overdue_after_ms: None,
             recent: Ring::default(),
+            paces: Ring::default(),
             last_used_ms: 0,
         });
         self.0.len() - 1
     }
+}
+
+/// Microseconds per token.
+fn pace(waited_ms: u32, tokens: u64) -> u32 {
+    u32::try_from(u64::from(waited_ms) * 1_000 / tokens.max(1)).unwrap_or(u32::MAX)
 }
 
 impl<const N: usize> Ring<N> {

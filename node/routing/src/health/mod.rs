@@ -216,6 +216,17 @@ impl AddressHealth {
         }
     }
 
+    /// Records a response that has arrived whole, with this many output tokens.
+    pub fn whole_output(&mut self, ticket: &Ticket, tokens: u64, now_ms: u64) {
+        let running = self.running.get_mut(ticket.key).filter(|running| running.number == ticket.number);
+        if let Some(Running { at_model: Some((id, attempt)), .. }) = running
+            && let Some(record) = self.models.get_mut(id)
+        {
+            record.weigh_length(attempt, tokens, now_ms);
+        }
+        self.output(ticket, now_ms);
+    }
+
     /// Records the first output of an attempt.
     pub fn output(&mut self, ticket: &Ticket, now_ms: u64) {
         let Some(running) =

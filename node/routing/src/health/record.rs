@@ -66,6 +66,8 @@ pub(super) struct Attempt {
     times_late: u8,
     /// Whether a fault of this attempt has been counted.
     is_judged: bool,
+    /// What its lateness has added to the detector's score.
+    slow_score: f32,
 }
 
 impl Attempt {
@@ -141,6 +143,25 @@ impl Record {
             has_output: false,
             times_late: 0,
             is_judged: false,
+            slow_score: 0.0,
+        }
+    }
+
+    /// Records the length of a response that has arrived whole, before its `output`. If the length explains why the
+    /// attempt was overdue, what was concluded from that is taken back.
+    pub(super) fn weigh_length(&mut self, attempt: &mut Attempt, tokens: u64, now_ms: u64) {
+        let Some(expectation) = attempt.expectation else { return };
+        let waited_ms = u32::try_from(attempt.waited_ms(now_ms)).unwrap_or(u32::MAX);
+        if attempt.times_late == 0 {
+            self.latencies.learn_pace(&expectation, waited_ms, tokens);
+        } else if self.latencies.is_usual_pace(&expectation, waited_ms, tokens) {
+            self.detector.retract(attempt.caller, attempt.slow_score);
+            self.avoidances.retain(|scope, avoidance| {
+                let is_own = [attempt.caller, CallerId::ANY].contains(scope) && attempt.slow_score > 0.0;
+                !(is_own && avoidance.fault == Fault::Slow && avoidance.since_ms >= attempt.started_ms)
+            });
+            attempt.times_late = 0;
+            attempt.is_judged = false;
         }
     }
 
@@ -306,6 +327,9 @@ impl Record {
             Some((CallerId::ANY, avoidance)) if avoidance.is_only_culprit(caller) => self.avoid(caller, trip),
             Some((_, avoidance)) => avoidance.record_fault(caller, weight, trip),
             None => {
+                if fault == Fault::Slow {
+                    attempt.slow_score += weight;
+                }
                 self.detector.record_fault(caller, trip);
                 if let Some(evidence) = self.detector.evidence() {
                     self.act_on(evidence, trip);

@@ -102,7 +102,9 @@ async fn respond(
         let waiting = match last_report.as_mut().map(|report| std::mem::replace(report, LastReport::Sent)) {
             None => *state.waiting.lock(),
             Some(LastReport::Due(waiting)) => waiting,
-            Some(LastReport::Sent) => return Ok(Response::builder().status(503).body(Full::default()).unwrap()),
+            Some(LastReport::Sent) => {
+                return Ok(Response::builder().status(503).body(Full::default()).unwrap());
+            }
         };
         let text = format!("vllm:num_requests_waiting{{model_name=\"m\"}} {waiting}\n");
         return Ok(Response::new(Full::from(text)));

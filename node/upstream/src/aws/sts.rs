@@ -106,9 +106,9 @@ fn endpoint(chain: &CredentialChain) -> String {
     let configured = chain.variable("AWS_ENDPOINT_URL_STS").or_else(|| chain.variable("AWS_ENDPOINT_URL"));
     let configured = configured.map(|url| format!("{}/", url.trim_end_matches('/')));
     configured.unwrap_or_else(|| {
-        let region = region(chain);
-        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-        format!("https://sts.{region}.{domain}/")
+        let is_fips =
+            chain.variable("AWS_USE_FIPS_ENDPOINT").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        format!("{}/", tollgate_crds::providers::aws_origin("sts", &region(chain), is_fips))
     })
 }
 

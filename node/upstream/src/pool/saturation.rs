@@ -28,7 +28,8 @@ impl PoolGauge {
         let Self(pool) = self;
         pool.requests.fetch_add(1, Ordering::Relaxed);
         let loads = pool.loads.lock();
-        let in_flight: u64 = loads.values().map(|load| u64::from(load.in_flight.load(Ordering::Relaxed))).sum();
+        let in_flight: u64 =
+            loads.values().map(|load| u64::from(load.in_flight.load(Ordering::Relaxed))).sum();
         let unsent = admitted.saturating_sub(in_flight);
         let room = loads.values().filter_map(|load| load.headroom()).reduce(u64::saturating_add)?;
         Some(room.saturating_sub(unsent))

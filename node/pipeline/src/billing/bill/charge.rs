@@ -207,7 +207,13 @@ impl Bill<'_> {
 
         if stated.is_none() {
             self.report_unknown(details, source);
-            let fees = self.price.map_or(0, |price| search_fees(price, searches));
+            let mut fees = self.price.map_or(0, |price| search_fees(price, searches));
+            if let Some((price, percent)) = self.price.zip(self.preview_search_percent())
+                && details.has_preview_search
+            {
+                let web = search_fees(price, Searches { files: 0, ..searches });
+                fees = (fees - web).saturating_add(web.saturating_mul(percent) / 100).min(MAX_AMOUNT);
+            }
             if fees > 0 {
                 charge.add(Some(SEARCH), source, row(Usage::default(), fees));
             }

@@ -10,12 +10,17 @@ use tollgate_upstream::keys::KeyAffinity;
 
 use super::scope::{Need, Pin};
 
+/// More than the priorities that operators use.
+const UNFORCEABLE_PENALTY: u32 = 1 << 20;
+
 /// How a request's backend and key are chosen, besides priority, health and weight.
 #[derive(Clone, Default)]
 pub(crate) struct Affinity {
     /// A hash of the conversation or the owner. Requests with the same hash prefer the same backend and key.
     pub(crate) session: Option<u32>,
     pub(crate) pinned: Option<Box<Pinned>>,
+    /// The indexes of the candidates that cannot force the tool call that the request demands. They rank last.
+    pub(crate) unforceable: Vec<usize>,
     /// Whether paused and unhealthy candidates rank like the others.
     pub(crate) ignores_health: bool,
 }
@@ -30,7 +35,7 @@ pub(crate) struct Pinned {
 
 impl Affinity {
     pub(crate) const fn of_session(session: u32) -> Self {
-        Self { session: Some(session), pinned: None, ignores_health: false }
+        Self { session: Some(session), pinned: None, unforceable: Vec::new(), ignores_health: false }
     }
 
     /// Applies the affinity to the state of the candidate at `index`.
@@ -43,8 +48,14 @@ impl Affinity {
         // The draw replaces the random choice among equal candidates, so a session always gets the same one.
         let session_draw = self.session.map(|session| picker::session_draw(session, name));
         let readiness = if self.ignores_health { Readiness::Ready } else { state.readiness };
-        let state = Target { readiness, session_draw, ..state };
+        let state = self.prefer_pinned(index, Target { readiness, session_draw, ..state });
+        if self.unforceable.contains(&index) {
+            return Target { priority: state.priority.saturating_add(UNFORCEABLE_PENALTY), ..state };
+        }
+        state
+    }
 
+    fn prefer_pinned(&self, index: usize, state: Target) -> Target {
         let Some(pinned) = &self.pinned else { return state };
         if pinned.candidates.contains(&index) {
             // A preferred candidate moves to the first priority. A bound request has no others to outrank.
@@ -57,15 +68,14 @@ impl Affinity {
 
     /// Whether only one account can serve the request.
     pub(crate) fn is_bound(&self) -> bool {
-        // The needs above `Reasoning` are a stored object and a stored conversation. Encrypted reasoning does not bind,
-        // because another backend can serve the request without it.
-        self.pinned.as_deref().is_some_and(|pinned| pinned.pin.need > Need::Reasoning)
+        self.pinned.as_deref().is_some_and(|pinned| pinned.pin.need >= Need::Object)
     }
 
-    /// Whether the request is bound to context window fallbacks, because one of them served the previous turn.
+    /// Whether the request needs context window fallbacks, because one of them served the previous turn.
     pub(crate) fn needs_context_fallback(&self, candidates: &[Candidate]) -> bool {
         let Some(pinned) = &self.pinned else { return false };
-        self.is_bound() && pinned.candidates.iter().all(|index| candidates[*index].is_context_fallback)
+        pinned.pin.need > Need::Reasoning
+            && pinned.candidates.iter().all(|index| candidates[*index].is_context_fallback)
     }
 
     /// The key to use at the candidate at `index`.

@@ -4,6 +4,7 @@
 //! encrypted with the object's *origin*: its *owner* (a consumer or team) and its *account* (a backend and API key). A
 //! request that names an object is *pinned* to that account.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -12,12 +13,13 @@ use memchr::memmem::Finder;
 use serde_json::Value;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
+use tollgate_api::exchange::carried_state::Fingerprint;
 use tollgate_api::objects::fields::{self, Field, Role};
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy, ObjectSharing};
 use tollgate_history::owner::Owner;
 use tollgate_identity::consumer::Consumer;
 
-use super::ids::{self, ObjectCipher, Origin, ProviderAccount};
+use super::ids::{self, BackendId, ObjectCipher, Origin, ProviderAccount};
 use crate::refusal::Refusal;
 
 /// The max number of distinct objects that one request may name.
@@ -35,6 +37,8 @@ pub struct Scope {
     team: Option<Owner>,
     /// The provider's ID and the client's ID of each object in the request, sorted by the provider's ID.
     known: Vec<(String, String)>,
+    /// The request's encrypted reasoning, with the backend that each piece came from.
+    reasoning: Vec<(Fingerprint, BackendId)>,
     /// The account that can serve the request.
     pub(crate) pin: Option<Pin>,
     /// The request names an *unowned* object, directly or through another object. That is one that a client named by
@@ -56,8 +60,10 @@ pub(crate) struct Pin {
 /// What a request needs from an account, in rising order of importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
-    /// Encrypted reasoning. A backend of another provider can serve the request without it.
+    /// Encrypted reasoning. Another account can serve the request without it.
     Reasoning,
+    /// An encrypted summary of earlier turns. Another account can serve the request without it, but knows less.
+    Compaction,
     /// A stored object, such as a file.
     Object,
     /// The response or conversation that the request continues.
@@ -126,6 +132,7 @@ impl Scope {
             consumer: cipher.consumer(consumer),
             team: cipher.team(consumer),
             known: Vec::new(),
+            reasoning: Vec::new(),
             pin: None,
             has_unowned: false,
             has_conversation: false,
@@ -195,13 +202,17 @@ impl Scope {
             Role::Reasoning => Need::Reasoning,
             // Any other `Comparison` has a provider's ID, which is checked below like that of a reference.
             Role::Reference | Role::Comparison => Need::Object,
-            Role::History | Role::Compaction => Need::History,
+            Role::Compaction => Need::Compaction,
+            Role::History => Need::History,
         };
 
         // Reasoning and compacted conversations are encrypted by the provider, and marked with their account. Any other
         // value is an ID, either the gateway's or the provider's.
         let (account, resolved) = if matches!(role, Role::Reasoning | Role::Compaction) {
             let Some((account, content)) = ProviderAccount::of_reasoning(value) else { return Ok(None) };
+            if *role == Role::Reasoning {
+                self.reasoning.push((Fingerprint::of(content.as_bytes()), account.backend));
+            }
             (account, content.to_owned())
         } else if ids::is_gateway_id(value) {
             let (origin, provider_id) = self.open(value, Some(key))?;
@@ -222,6 +233,15 @@ impl Scope {
             self.pin = Some(Pin { account, need });
         }
         Ok(Some(resolved))
+    }
+
+    /// The request's reasoning that did not come from the candidate's backend.
+    pub(crate) fn foreign_reasoning(&self, candidate: &Candidate) -> BTreeSet<Fingerprint> {
+        if self.reasoning.is_empty() {
+            return BTreeSet::new();
+        }
+        let own = self.cipher.backend(&candidate.backend.name);
+        self.reasoning.iter().filter(|(_, backend)| *backend != own).map(|(piece, _)| *piece).collect()
     }
 
     /// Adds a pair of IDs to `known`, which is sorted by the provider's ID.

@@ -156,11 +156,13 @@ impl<'a> CostEstimate<'a> {
         };
         let bound = UsageBound::new(request, [tokens, account.facts.context_window()], uses, &self.bill());
         // Models differ in how they bill searches. `has_media` was found once, in `new`, and is kept.
-        self.bound = UsageBound {
-            searches: bound.searches.billed_by(model),
-            has_media: self.bound.has_media,
-            ..bound
-        };
+        let mut searches = bound.searches.billed_by(model);
+        if let Some(percent) = self.bill().preview_search_percent().filter(|_| searches.web > 0)
+            && tollgate_api::searches::has_preview_tool(&self.routed.call.body)
+        {
+            searches.web = searches.web.saturating_mul(percent).div_ceil(100);
+        }
+        self.bound = UsageBound { searches, has_media: self.bound.has_media, ..bound };
     }
 
     /// Whether the input may contain audio or images that have their own price.
@@ -220,7 +222,7 @@ impl<'a> CostEstimate<'a> {
             prices,
             plan.terms,
         );
-        if matches!(self.routed.call.kind, Kind::BatchLine(_)) { bill.for_batch(&self.model) } else { bill }
+        if matches!(self.routed.call.kind, Kind::BatchLine(_)) { bill.for_batch() } else { bill }
     }
 
     /// The max length of the response, and the cap that the upstream needs to guarantee it.

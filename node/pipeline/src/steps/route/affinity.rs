@@ -6,6 +6,7 @@
 
 use smallvec::SmallVec;
 use tollgate_api::endpoint::{Dialect, Endpoint};
+use tollgate_api::exchange;
 use tollgate_api::objects::{names, session};
 use tollgate_crds::{ObjectIds, SessionAffinity};
 use tollgate_upstream::keys::ApiKeyPool;
@@ -44,6 +45,16 @@ pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Pla
         }
         SessionAffinity::Enabled | SessionAffinity::Owner | SessionAffinity::Disabled => None,
     };
+}
+
+/// Lets a forced tool call prefer the backends whose model can be forced.
+pub(super) fn prefer_forceable(endpoint: Endpoint, plan: &mut Plan, call: &Call) {
+    let count = plan.rule.candidates.len();
+    if count > 1 && exchange::forces_call(endpoint, &call.body) {
+        let is_unforceable =
+            |index: &usize| plan.model_rules(call, *index).accepts_forced_tools == Some(false);
+        plan.affinity.unforceable = (0..count).filter(is_unforceable).collect();
+    }
 }
 
 /// Replaces the gateway's IDs in a model request, and pins the plan to the account that has the objects.

@@ -74,6 +74,7 @@ pub(crate) async fn plan(
         let bytes = call.body.len();
         let search_body = || {
             affinity::keep_session(ingress.gateway, endpoint, &mut plan, call);
+            affinity::prefer_forceable(endpoint, &mut plan, call);
             if has_ids {
                 affinity::resolve_objects(ingress.gateway, endpoint, &mut plan, call)
             } else {

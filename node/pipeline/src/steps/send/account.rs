@@ -120,6 +120,22 @@ impl AccountClient {
         &self.rule.candidates[self.candidate]
     }
 
+    /// Records whether the backend has a list of a collection, such as `files`.
+    pub fn record_list(&self, collection: &str, has_list: bool) {
+        if let Some(upstream) = self.config.upstream(self.candidate()) {
+            upstream.capabilities.record_list(collection, has_list);
+        }
+    }
+
+    /// Whether the backend may have objects of a collection. It has none if it has said that it has no such list, or
+    /// else if its kind of server stores nothing.
+    pub fn may_store(&self, collection: &str) -> bool {
+        let upstream = self.config.upstream(self.candidate());
+        let learned = upstream.and_then(|upstream| upstream.capabilities.has_list(collection));
+        let preset = self.candidate().backend.preset.and_then(tollgate_crds::providers::named);
+        learned.unwrap_or_else(|| !preset.is_some_and(tollgate_crds::providers::Provider::stores_nothing))
+    }
+
     /// Whether the account is an Azure resource. The host is checked too, because a backend with OpenAI's schema can
     /// point at Azure's `/openai/v1` API.
     pub fn is_azure(&self) -> bool {

@@ -31,6 +31,10 @@ pub(crate) struct Failover<'a> {
     /// The candidate of the current attempt.
     pub(crate) index: usize,
     tried: Tried,
+    /// The candidates that were really tried, once the call has returned to an earlier one.
+    tried_before_return: Option<Tried>,
+    /// How often the call has moved to a new candidate.
+    moves: u32,
     retries: Retries,
     /// The candidates that are not primaries of this call.
     fallbacks: Tried,
@@ -57,6 +61,8 @@ impl<'a> Failover<'a> {
             client,
             index,
             tried: skipped,
+            tried_before_return: None,
+            moves: 0,
             retries: Retries::default(),
             fallbacks,
             avoided_primary,
@@ -81,6 +87,7 @@ impl<'a> Failover<'a> {
     pub(crate) fn for_subrequest(&self) -> Self {
         Self {
             tried: self.tried.clone(),
+            tried_before_return: None,
             fallbacks: self.fallbacks.clone(),
             is_subrequest: true,
             pauses: Pauses::default(),
@@ -104,7 +111,7 @@ impl<'a> Failover<'a> {
         let alternatives = Alternatives {
             current: self.index,
             role: self.role(),
-            avoided: self.avoided_primary.or(impaired),
+            avoided: self.avoided_primary.or(impaired).or_else(|| self.last_resort(cause)),
             may_add_load: true,
             max_retries: if may_retry { self.max_retries() } else { None },
             has_policy: self.has_policy(),
@@ -126,16 +133,34 @@ impl<'a> Failover<'a> {
         // candidate, whose retry was deferred until the others had failed.
         if let Next::LargerContext(_) = next {
             self.tried = self.without_context_fallbacks();
+            self.tried_before_return = None;
         } else if let Next::Back(_) | Next::BackLater(_) = next {
             // With all candidates marked as tried, this one has no fallback. So it waits for capacity instead of
             // spilling over, and the early timeouts do not apply.
+            self.tried_before_return.get_or_insert_with(|| self.tried.clone());
             self.tried.fill(true);
         }
+        self.moves += u32::from(matches!(next, Next::Backend(_)));
         if let Some(index) = next.candidate() {
             self.index = index;
+            if let Some(tried) = &mut self.tried_before_return {
+                tried[index] = true;
+            }
             self.tried[index] = true;
         }
         next
+    }
+
+    /// An untried candidate that was passed over for its health, which may have recovered since. A call goes to no more
+    /// backends this way than its retries allow.
+    fn last_resort(&self, cause: Cause) -> Option<usize> {
+        if cause != Cause::Transient || self.has_policy() || self.max_retries()? <= self.moves {
+            return None;
+        }
+        let Routed { gateway, plan, call } = self.routed;
+        let index = choice::choose_any(plan, self.tried_before_return.as_ref().unwrap_or(&self.tried))?;
+        let readiness = choice::readiness(plan, &plan.rule.candidates[index], call, gateway.elapsed_ms());
+        matches!(readiness, Readiness::Impaired | Readiness::Unhealthy).then_some(index)
     }
 
     /// The role of the current candidate.

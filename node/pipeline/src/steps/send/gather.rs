@@ -85,7 +85,7 @@ impl Attempt<'_> {
         };
         result?;
         if !processor.stats().failed {
-            observation.output();
+            observation.whole_output(processor.stats().usage.map(|usage| usage.output));
         }
         response.headers.remove(header::CONTENT_LENGTH);
         response.content = Content::Complete(chunks);

@@ -224,6 +224,7 @@ impl<'a> Attempt<'a> {
                 _permit: permit,
                 key: call.credential.into_key(),
                 observation,
+                cache_watch: None,
             };
             Ok(ModelResponse { guards: Some(guards), key, ..reply })
         } else if status.is_client_error() || status.is_server_error() {

@@ -18,7 +18,7 @@ use hyper::body::{Body as _, Frame};
 use tollgate_api::dropped;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::ApiError;
-use tollgate_api::exchange::{self, Additions, Mode, ResponseContext};
+use tollgate_api::exchange::{self, Additions, Mode, ResponseContext, carried_state};
 use tollgate_routing::health::Outcome;
 use tollgate_runtime::clock;
 use tollgate_runtime::compute::Effort;
@@ -120,7 +120,7 @@ impl Attempt<'_> {
 
         // A stream counts as a success only after it has produced output.
         if matches!(processor.mode(), Mode::Pass | Mode::Collect) && !processor.stats().failed {
-            observation.output();
+            observation.whole_output(processor.stats().usage.map(|usage| usage.output));
         }
         Ok(self.build_response(head, processor, content))
     }
@@ -192,7 +192,8 @@ impl Attempt<'_> {
         let failure = self.record_error_event(&guards.observation, guards.key.as_ref(), error);
         // An error is not charged, unless the provider generated output or reports its final usage.
         admission.record_early_usage(stats);
-        let has_usage = (stats.complete || stats.stopped) && stats.usage.is_some_and(|usage| usage.total > 0);
+        let has_usage =
+            (stats.has_final_usage() || stats.stopped) && stats.usage.is_some_and(|usage| usage.total > 0);
         Err(if has_usage || stats.has_output() { failure.mid_response() } else { failure })
     }
 
@@ -275,6 +276,13 @@ impl Attempt<'_> {
         let cause = if is_too_long { self.retry_on_overflow(cause) } else { cause };
 
         let rejected_cap = request.output_cap.filter(|_| exchange::is_cap_too_large(status, &body));
+        let is_state_rejected = carried_state::is_rejection(status, &body);
+        let less_state = || carried_state::newest(self.endpoint, &request.source).map(Remedy::LessState);
+        let less_state = if is_state_rejected {
+            self.call.memory.owner().run_sized(Effort::Skim, request.source.len(), less_state).await
+        } else {
+            None
+        };
         // The provider does not bill a rejected attempt. If the client leaves now, there is no usage to wait for.
         self.tracking.was_sent.store(false, Ordering::Relaxed);
 
@@ -287,11 +295,13 @@ impl Attempt<'_> {
         let refusal =
             self.client_refusal(call, Statuses { status, effective_status }, ErrorContent { headers, body });
         let error = AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) };
-        let remedy = lower_cap.or_else(|| remedy_for(&error, request, rejected_cap, rejected_fields));
+        let remedy =
+            lower_cap.or_else(|| remedy_for(&error, request, rejected_cap, rejected_fields)).or(less_state);
 
         // The denial of a configured model is shown to operators as a failure. Any other error only shows that the
         // server can be reached, unless it was already counted as a failure.
-        let is_denied = status == 403 || (status == 404 && error.is_unknown_path());
+        let lacks_model = effective_status == 404 && (status != 404 || error.is_unknown_path());
+        let is_denied = status == 403 || lacks_model;
         let is_model_denied = is_denied && remedy.is_none() && self.is_configured_model();
         call.observation.end(if is_model_denied { Outcome::Denied } else { Outcome::Rejected });
         AttemptError { remedy, ..error }

@@ -117,7 +117,11 @@ impl QuotaState {
         // The user's next request would have to wait, so the stock is not left to the next periodic report. A rate's
         // is, because by then it shows whether other regions use the bucket too.
         let pays_for_one = self.unlent(bucket) / reservation == 1;
-        if is_new && pays_for_one && self.accounts.refill_of(bucket).is_slow() && self.kept_stock(bucket).is_some() {
+        if is_new
+            && pays_for_one
+            && self.accounts.refill_of(bucket).is_slow()
+            && self.kept_stock(bucket).is_some()
+        {
             self.mark_urgent(bucket);
         }
     }
