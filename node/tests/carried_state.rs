@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use tollgate_harness::binding_provider::{BindingProvider, STEP};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::stub::StubServer;
 use tollgate_harness::{Gateway, TestRequest};
 
 /// Each account, with its two models.
@@ -273,6 +274,37 @@ async fn a_conversation_that_stays_on_one_backend_keeps_its_reasoning_and_its_pr
             );
         }
     }
+}
+
+#[tokio::test]
+async fn a_side_request_with_another_system_prompt_costs_the_conversation_nothing() {
+    let (gateway, providers) = start().await;
+    let mut conversation = Conversation::new(Api::Messages);
+    for turn in 0..4 {
+        if turn == 3 {
+            gateway.send(&conversation.request(&alias(2, 0)).with("system", "Summarize.")).await.expect(200);
+        }
+        conversation.take_turn(&gateway, &alias(2, 0), 9).await.unwrap();
+    }
+    let kept: Vec<_> = providers[2].take_received().iter().skip(3).map(|request| request.reasoning).collect();
+    assert_eq!(kept, [None, Some(0), Some(3)]);
+}
+
+#[tokio::test]
+async fn a_forced_call_fails_over_from_a_model_that_turns_out_to_reject_it() {
+    let error = json!({"error": {"message": r#"tool_choice: type "tool" and "any" are not supported for this model."#}});
+    let unknown = StubServer::start(move |_| (400, error.to_string())).await;
+    let fallback = BindingProvider::start("fallback").await;
+    let backends =
+        "{name: a, modelNameOverride: claude-next}, {name: b, modelNameOverride: claude-opus-5, priority: 1}";
+    let manifest = GATEWAY.to_owned()
+        + &anthropic("a", &unknown.address.to_string())
+        + &anthropic("b", &fallback.address())
+        + &route("all", "", &rule("m", backends, ""));
+    let mut conversation = Conversation::new(Api::Chat);
+    conversation.history.push(json!({"role": "user", "content": STEP}));
+    let request = conversation.request("m").with("tool_choice", "required");
+    Gateway::start(&manifest).await.send(&request).await.expect(200);
 }
 
 #[tokio::test]

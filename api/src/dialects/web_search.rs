@@ -29,6 +29,7 @@ const MAX_PASSAGE_BYTES: usize = 4_096;
 
 /// Keeps, drops or refuses a request's web search, according to the model's `webSearch` rule.
 pub(crate) fn apply_rules(request: &mut Request, rules: &ModelRules) -> Result<(), Untranslatable> {
+    request.retained.has_search |= rules.web_search == Some(WebSearchRule::Required);
     let Some(search) = &request.search else { return Ok(()) };
     match rules.web_search {
         Some(WebSearchRule::Dropped) if !search.is_forced => {

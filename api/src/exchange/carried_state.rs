@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use http::StatusCode;
 
+use super::billing_line;
 use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use formats::Format;
@@ -19,14 +20,15 @@ pub(super) use formats::sign_for_gemini;
 /// Only the start of an error is read, because some servers append the whole request.
 const MAX_ERROR_BYTES: usize = 2_048;
 /// The words with which providers reject such state, in lower case.
-const REJECTIONS: [&str; 9] = [
-    "invalid_encrypted_content", // OpenAI: another organization has encrypted it
-    "item with id 'rs_",         // OpenAI: another organization has stored it
+const REJECTIONS: [&str; 10] = [
+    "encrypted_content", // OpenAI: another organization has encrypted it
+    "encrypted content",
+    "item with id 'rs_", // OpenAI: another organization has stored it
     "of type 'reasoning' was provided without", // OpenAI: the item after it has changed
     "`signature` in `thinking` block", // Anthropic
-    "thinking.signature",        // Anthropic
+    "thinking.signature", // Anthropic
     "`redacted_thinking` block", // Anthropic
-    "thought signature",         // Google: "Corrupted thought signature"
+    "thought signature", // Google: "Corrupted thought signature"
     "thought_signature",
     "thoughtsignature",
 ];
@@ -96,9 +98,9 @@ impl Fingerprint {
         Self { checksum: crc32fast::hash(content), bytes: content.len() }
     }
 
-    /// Identifies the state next to a list of tools. What is rejected with one list may be valid with another.
-    const fn beside(self, tools: Self) -> Self {
-        Self { checksum: self.checksum ^ tools.checksum, ..self }
+    /// Identifies the state after a prefix. What is rejected after one may be valid after another.
+    const fn beside(self, prefix: Self) -> Self {
+        Self { checksum: self.checksum ^ prefix.checksum, ..self }
     }
 }
 
@@ -119,7 +121,7 @@ pub fn remove_unusable(endpoint: Endpoint, body: &Bytes, unusable: &Unusable) ->
     let mut draft = Draft::read(body.clone());
     let turns = draft.value(format.field())?;
     let pieces = format.pieces(&turns);
-    let tools = tools_of(&draft);
+    let prefix = prefix_of(&draft);
 
     let mut spans = BTreeSet::new();
     let mut removed = Vec::new();
@@ -128,7 +130,7 @@ pub fn remove_unusable(endpoint: Endpoint, body: &Bytes, unusable: &Unusable) ->
         let mut is_rejected = kind == Kind::Compaction && unusable.lacks_compaction;
         for piece in pieces.iter().rev().filter(|piece| piece.kind == kind) {
             let fingerprint = piece.fingerprint();
-            is_rejected |= unusable.rejected.contains(&fingerprint.beside(tools));
+            is_rejected |= unusable.rejected.contains(&fingerprint.beside(prefix));
             if is_rejected || unusable.foreign.contains(&fingerprint) {
                 spans.insert(piece.span.as_ptr());
             }
@@ -151,7 +153,13 @@ pub fn newest(endpoint: Endpoint, body: &Bytes) -> Option<Fingerprint> {
     let turns = draft.value(format.field())?;
     let pieces = format.pieces(&turns);
     let piece = Kind::ALL.into_iter().find_map(|kind| pieces.iter().rfind(|piece| piece.kind == kind))?;
-    Some(piece.fingerprint().beside(tools_of(&draft)))
+    Some(piece.fingerprint().beside(prefix_of(&draft)))
+}
+
+/// Whether a short request seems to have signed reasoning.
+pub(crate) fn may_be_in(body: &[u8]) -> bool {
+    let signs = [r#"ignature":"#, r#""reasoning_details":"#, r#""redacted_thinking""#];
+    signs.iter().any(|sign| memchr::memmem::find(body, sign.as_bytes()).is_some())
 }
 
 /// Whether an error response says that the request's state is not valid there.
@@ -160,6 +168,14 @@ pub fn is_rejection(status: StatusCode, error: &[u8]) -> bool {
     matches!(status.as_u16(), 400 | 404 | 422) && REJECTIONS.iter().any(|words| error.contains(words))
 }
 
-fn tools_of(draft: &Draft) -> Fingerprint {
-    Fingerprint::of(&draft.value("tools").unwrap_or_default())
+/// Identifies the start of the prompt: the tools and the system prompt, without Claude Code's changing billing line.
+fn prefix_of(draft: &Draft) -> Fingerprint {
+    let mut start = Draft::read(Bytes::from_static(b"{}"));
+    if let Some(system) = draft.value("system") {
+        start.set("system", system);
+    }
+    billing_line::remove_from_body(&mut start);
+    let others = ["tools", "instructions", "systemInstruction"].map(|field| draft.value(field));
+    let parts: Vec<Bytes> = others.into_iter().chain([start.value("system")]).flatten().collect();
+    Fingerprint::of(&parts.concat())
 }

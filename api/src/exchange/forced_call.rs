@@ -33,6 +33,11 @@ pub fn forces_call(endpoint: Endpoint, body: &[u8]) -> bool {
         && scan::member(body, "tool_choice").and_then(expected_by).is_some()
 }
 
+/// Whether an error says that the model cannot be forced, although its rules do not say so.
+pub fn is_forcing_rejected(error: &[u8]) -> bool {
+    memmem::find(error, br#"tool_choice: type \"tool\" and \"any\" are not supported"#).is_some()
+}
+
 /// The call that a `tool_choice` of OpenAI, Anthropic or Cohere demands.
 fn expected_by(choice: &[u8]) -> Option<ExpectedCall> {
     let choice: Value = serde_json::from_slice(choice).ok()?;

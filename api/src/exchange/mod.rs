@@ -36,7 +36,7 @@ pub use adapter::{Adapter, ResponseAdapter};
 pub use additions::Additions;
 pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
-pub use forced_call::forces_call;
+pub use forced_call::{forces_call, is_forcing_rejected};
 pub use hints::hints_in;
 pub use prepare::{
     ApiSupport, Target, UpstreamRequest, belongs_to, can_be_gathered, enforced_client_cap, prepare,

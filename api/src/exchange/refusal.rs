@@ -23,7 +23,7 @@ const BAD_KEY: [&str; 6] = [
     "authentication failed: please make sure your api key is valid", // Bedrock
 ];
 /// The words for a model that the provider does not have, where the status is not 404.
-const NO_SUCH_MODEL: [&str; 9] = [
+const NO_SUCH_MODEL: [&str; 10] = [
     "model identifier is invalid", // Bedrock
     "reached the end of its life", // Bedrock
     "is not a valid model id",     // OpenRouter
@@ -31,6 +31,7 @@ const NO_SUCH_MODEL: [&str; 9] = [
     "model not exist",             // DeepSeek
     "invalid model",               // Mistral, Perplexity
     "model not found",             // xAI
+    "has been retired",
     "unknown model",
     "model_not_found",
 ];

@@ -46,7 +46,7 @@ pub(super) fn take(
     Ok(applied)
 }
 
-/// Ends each choice of a complete response before its first stop sequence.
+/// Ends the text of each choice of a complete response before its first stop sequence. Tool calls stay.
 pub(super) fn apply(sequences: &[String], reply: &mut Reply) {
     for choice in &mut reply.other_choices {
         apply(sequences, choice);
@@ -56,8 +56,11 @@ pub(super) fn apply(sequences: &[String], reply: &mut Reply) {
         let Some((start, sequence)) = first_match(sequences, text) else { continue };
         let removed_bytes = text.len() - start;
         text.truncate(start);
-        reply.blocks.truncate(index + 1);
-        reply.stop = stopped_by(sequence);
+        let later = reply.blocks.split_off(index + 1);
+        reply.blocks.extend(later.into_iter().filter(|block| !matches!(block, Block::Text(_))));
+        if !reply.blocks.iter().any(|block| matches!(block, Block::ToolCall { .. })) {
+            reply.stop = stopped_by(sequence);
+        }
         let text_bytes: usize = reply.texts().map(str::len).sum();
         reply.citations.retain(|citation| citation.bytes.end <= text_bytes);
         remove_last_logprobs(reply, removed_bytes);
@@ -74,24 +77,25 @@ fn remove_last_logprobs(reply: &mut Reply, mut removed_bytes: usize) {
     }
 }
 
-/// Ends a stream before its first stop sequence.
+/// Ends the text of a stream before its first stop sequence.
 #[derive(Default)]
 pub(super) struct StopFilter {
     /// The end of the text so far, which may be the start of a sequence.
     held: String,
-    /// The sequence that has ended the output.
+    /// The sequence that has ended the text.
     matched: Option<String>,
+    /// A response with a tool call keeps its own stop reason.
+    has_call: bool,
 }
 
 impl StopFilter {
     /// Calls `emit` with the events that the client gets in place of `event`.
     pub(super) fn push(&mut self, sequences: &[String], event: Event, emit: &mut impl FnMut(&Event)) {
-        let is_output =
-            !matches!(event, Event::Usage(_) | Event::Stopped(_) | Event::Ended | Event::Failed(_));
+        self.has_call |= matches!(event, Event::ToolCallStarted { .. });
         if let Some(sequence) = &self.matched {
-            if let Event::Stopped(_) = event {
+            if matches!(event, Event::Stopped(_)) && !self.has_call {
                 emit(&Event::Stopped(stopped_by(sequence)));
-            } else if !is_output {
+            } else if !matches!(event, Event::Text(_) | Event::Logprobs(_) | Event::Citation(_)) {
                 emit(&event);
             }
         } else if let Event::Text(text) = event {

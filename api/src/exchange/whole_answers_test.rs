@@ -47,6 +47,32 @@ fn a_stop_sequence_edits_only_the_text() {
 }
 
 #[test]
+fn a_call_after_a_stop_sequence_is_kept_with_its_finish_reason() {
+    let calls = json!([{"index": 0, "id": "c", "function": {"name": "f", "arguments": "{}"}}]);
+    let whole =
+        json!({"message": {"content": "a END b", "tool_calls": calls}, "finish_reason": "tool_calls"});
+    let choices = [
+        json!({"delta": {"content": "a END b"}}),
+        json!({"delta": {"tool_calls": calls}}),
+        json!({"delta": {}, "finish_reason": "tool_calls"}),
+    ];
+    let stream = stream_of(&choices.map(|choice| json!({"choices": [choice]}))) + "data: [DONE]\n\n";
+    let clients = [
+        (ChatCompletions, "stop", r#"reason":"tool_calls""#),
+        (Messages, "stop_sequences", r#"reason":"tool_use""#),
+    ];
+    for (client, field, reason) in clients {
+        for response in [&completion(&whole, &Value::Null), &stream] {
+            let body = json!({field: ["END"], "max_tokens": 99, "stream": *response == stream});
+            let got =
+                json!(received(&Backend::chat_only("gpt-5").prepare(client, &body).unwrap(), response).0)
+                    .to_string();
+            assert!(got.contains(reason) && got.contains(r#""name":"f""#) && !got.contains("END"), "{got}");
+        }
+    }
+}
+
+#[test]
 fn the_end_of_a_response_is_reported_as_it_was() {
     let matched =
         as_message(&json!({"message": {"content": "a"}, "finish_reason": "stop", "stop_reason": "END"}));
@@ -140,6 +166,7 @@ fn a_rejected_key_and_an_unknown_model_are_recognized_whatever_their_status() {
     let rows = [
         ("Incorrect API key provided: xa***. You can obtain one from the console.", 401),
         ("The provided model identifier is invalid.", 404),
+        ("The model `x` has been retired.", 404),
         ("Invalid value for 'name': 'incorrect api key'", 400),
     ];
     for (message, expected) in rows {

@@ -4,6 +4,7 @@ use crc32fast::Hasher;
 use http::HeaderMap;
 
 use crate::endpoint::Endpoint;
+use crate::exchange::carried_state;
 use crate::scan::{self, Member};
 
 /// The headers in which Codex names its session. Claude Code and other agents send one that ends in `-session-id`.
@@ -42,8 +43,8 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
     }
 
     // A short request gains nothing from the cache. A Responses request is hashed anyway, because a later one may refer
-    // to its output items, which only the same provider account has.
-    if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses {
+    // to its output items, which only the same provider account has. Signed reasoning is valid only there too.
+    if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses && !carried_state::may_be_in(body) {
         return None;
     }
     if let Some(system) = system {

@@ -71,6 +71,19 @@ impl Claims {
         Ok(claims)
     }
 
+    /// Adds the built-in dates before `today`, because the sources stop listing a model after its shutdown.
+    #[must_use]
+    pub fn with_past_shutdowns(mut self, today: &str) -> Self {
+        for (key, Claim { shutdown, .. }) in
+            BUILT_IN.0.iter().filter(|(_, claim)| claim.shutdown.as_deref().is_some_and(|date| date < today))
+        {
+            self.0
+                .entry(key.clone())
+                .or_insert_with(|| Claim { shutdown: shutdown.clone(), ..Claim::default() });
+        }
+        self
+    }
+
     /// A PriceList entry for each model whose claims are not the built-in ones, and change anything.
     pub fn changed_entries(&self) -> Vec<Value> {
         let mut entries = Vec::new();

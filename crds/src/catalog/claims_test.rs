@@ -52,6 +52,14 @@ fn an_import_has_only_the_claims_that_change_something() {
 }
 
 #[test]
+fn a_renewal_keeps_the_dates_that_have_passed() {
+    let source = json!({"gpt-9": {"litellm_provider": "openai"}}).to_string();
+    let renewed = |today| Claims::read(&source).unwrap().with_past_shutdowns(today).to_string();
+    assert!(renewed("2027-01-01").contains("openai gpt-5 2026-12-11\n"));
+    assert!(!renewed("2026-12-01").contains("openai gpt-5 "));
+}
+
+#[test]
 fn the_newest_model_is_chosen_by_its_version_and_is_not_retired() {
     assert!(newest_model("openai", "gpt-", "-sol").is_some_and(|name| name >= "gpt-6.1-sol"));
     assert_eq!(newest_model("openai", "gpt-4.", "-nano"), None);

@@ -16,6 +16,7 @@ use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 const RULES: &str = "  - {models: [soon], backendRefs: [{name: openai, model: acme-1}]}
   - {models: [later], backendRefs: [{name: openai, model: acme-2}]}
+  - {models: [tuned], backendRefs: [{name: openai, model: 'ft:acme-5:org::id'}]}
   - {models: [alias], backendRefs: [{name: openai, model: gpt-9-sol}]}
   - {models: ['acme-*'], backendRefs: [{name: openai}]}
 ";
@@ -63,7 +64,7 @@ async fn a_shutdown_within_sixty_days_is_announced_with_the_teams_that_used_the_
     let (webhook, messages) = recorder().await;
     let [soon, later] = [30, 90].map(in_days);
     let dates = format!(
-        "---\nkind: PriceList\nmetadata: {{name: dates}}\nspec:\n  prices:\n  - {{models: [acme-1, acme-3, acme-4], shutdownDate: '{soon}'}}\n  - {{models: [acme-2], shutdownDate: '{later}'}}\n"
+        "---\nkind: PriceList\nmetadata: {{name: dates}}\nspec:\n  prices:\n  - {{models: [acme-1, acme-3, acme-4, 'ft:acme-5'], shutdownDate: '{soon}'}}\n  - {{models: [acme-2], shutdownDate: '{later}'}}\n"
     );
     let manifest = manifest(&provider) + &dates;
     let arguments = ["--budget-webhook", &webhook.url()];
@@ -87,9 +88,13 @@ async fn a_shutdown_within_sixty_days_is_announced_with_the_teams_that_used_the_
     });
     let (_, text) = report.await;
     assert!(text.contains(&format!("warning: {}", warnings[0])) && !text.contains(&later), "{text}");
-    assert_eq!(node.admin_json("/v1/models").await["retirements"], json!(warnings));
+    assert_eq!(
+        node.admin_json("/v1/models").await["retirements"],
+        json!([warnings[0], warnings[1], warning("ft:acme-5:org::id")])
+    );
 
     let (code, text) = run_cli(&node, &["validate", "-f", node.file().to_str().unwrap()]).await;
+    assert!(text.contains(&warning("ft:acme-5:org::id")), "{text}");
     assert!(code == 0 && text.contains(&warning("acme-1")) && !text.contains(&later), "{text}");
 
     let is_announced = |(model, team): &(&str, &str)| {

@@ -1,5 +1,5 @@
-//! Applies stop sequences to a chat completion that is not translated. Only the text and what would follow a match are
-//! edited, so fields that the gateway does not know reach the client.
+//! Applies stop sequences to a chat completion that is not translated. Only the text is edited, so tool calls and fields
+//! that the gateway does not know reach the client.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -8,10 +8,10 @@ use super::{StopFilter, first_match};
 use crate::error::Malformed;
 use crate::framing::sse::{self, Splitter};
 
-/// What a model writes after its text.
+/// The fields with calls, which follow the text.
 const CALLS: [&str; 2] = ["tool_calls", "function_call"];
 
-/// Ends a complete response before its first stop sequence.
+/// Ends the text of a complete response before its first stop sequence.
 pub(in crate::exchange) fn apply(sequences: &[String], body: &[u8]) -> Bytes {
     let edited = serde_json::from_slice(body).ok().and_then(|response| cut(sequences, response));
     edited.map_or_else(|| Bytes::copy_from_slice(body), |response| response.to_string().into())
@@ -35,19 +35,18 @@ fn cut(sequences: &[String], mut response: Value) -> Option<Value> {
             end <= start
         });
     }
-    remove_calls(&mut choice["message"]);
     choice["message"]["content"] = kept.into();
-    choice["finish_reason"] = "stop".into();
+    if !has_call(&choice["message"]) {
+        choice["finish_reason"] = "stop".into();
+    }
     Some(response)
 }
 
-fn remove_calls(message: &mut Value) {
-    if let Some(members) = message.as_object_mut() {
-        members.retain(|name, _| !CALLS.contains(&name.as_str()));
-    }
+fn has_call(message: &Value) -> bool {
+    CALLS.iter().any(|name| message[*name].is_object() || message[*name][0].is_object())
 }
 
-/// Ends a stream before its first stop sequence.
+/// Ends the text of a stream before its first stop sequence.
 pub(in crate::exchange) struct StreamEditor {
     sequences: Vec<String>,
     splitter: Splitter,
@@ -83,27 +82,30 @@ impl StreamEditor {
     /// Edits a chunk's choice. Returns whether the client needs it.
     fn edit(&mut self, choice: &mut Value) -> bool {
         let is_last = choice["finish_reason"].as_str().is_some_and(|reason| !reason.is_empty());
+        let is_call = has_call(&choice["delta"]);
+        self.filter.has_call |= is_call;
         let had_matched = self.filter.matched.is_some();
-        if had_matched {
-            choice["delta"] = json!({});
-        } else if let Some(delta) = choice["delta"].as_object_mut() {
-            let mut text =
-                self.filter.pass_text(&self.sequences, delta.get("content").and_then(Value::as_str));
-            if is_last || CALLS.iter().any(|name| delta.get(*name).is_some_and(|calls| !calls.is_null())) {
-                text.push_str(&std::mem::take(&mut self.filter.held));
-            }
-            if !text.is_empty() || delta.get("content").is_some_and(Value::is_string) {
-                delta.insert("content".to_owned(), text.into());
+        if let Some(delta) = choice["delta"].as_object_mut() {
+            if had_matched {
+                delta.retain(|name, _| CALLS.contains(&name.as_str()));
+            } else {
+                let mut text =
+                    self.filter.pass_text(&self.sequences, delta.get("content").and_then(Value::as_str));
+                if is_last || is_call {
+                    text.push_str(&std::mem::take(&mut self.filter.held));
+                }
+                if !text.is_empty() || delta.get("content").is_some_and(Value::is_string) {
+                    delta.insert("content".to_owned(), text.into());
+                }
             }
         }
         if self.filter.matched.is_some() {
-            remove_calls(&mut choice["delta"]);
             choice["logprobs"] = Value::Null;
-            if is_last {
+            if is_last && !self.filter.has_call {
                 choice["finish_reason"] = "stop".into();
             }
         }
-        is_last || !had_matched
+        is_last || is_call || !had_matched
     }
 
     /// A chunk with the text that is still held back, for a stream that ends without a finish reason.

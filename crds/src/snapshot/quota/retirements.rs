@@ -101,13 +101,16 @@ fn requested_models<'a>(
 impl PriceTable {
     /// The day on which a backend's vendor shuts a model down. Resellers have dates of their own.
     fn shutdown(&self, backend: &Backend, model: &str, today: u32) -> Option<&str> {
+        // The sources list a fine-tune such as `ft:gpt-4o:acme::id` as `ft:gpt-4o`.
+        let base_end = model.match_indices(':').nth(1).filter(|_| model.starts_with("ft:"));
+        let of_base = base_end.and_then(|(end, _)| self.shutdown(backend, &model[..end], today));
         let all = vendors::of(backend);
         let own = if vendors::is_certain(backend) { &all[..1] } else { all };
         let is_own =
             |scope: &PriceScope| !matches!(scope, PriceScope::Vendor(vendor) if !own.contains(vendor));
         let mut rows = self.rows_for(backend, model, today).filter(|row| is_own(&row.scope));
         let listed = rows.find_map(|row| row.shutdown.as_deref());
-        listed.or_else(|| own.iter().find_map(|vendor| claims::shutdown(*vendor, model)))
+        listed.or_else(|| own.iter().find_map(|vendor| claims::shutdown(*vendor, model))).or(of_base)
     }
 }
 

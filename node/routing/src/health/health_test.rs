@@ -49,9 +49,9 @@ impl Bench {
 
 #[test]
 fn a_late_response_is_no_fault_if_its_length_explains_it() {
-    for (tokens, expected) in [(2_000, Ready), (60, Impaired)] {
+    for (tokens, expected) in [(6_000, Ready), (60, Impaired)] {
         let mut bench = Bench { health: AddressHealth::default(), now_ms: 0 };
-        for (count, takes_ms, tokens) in [(40, 300, 60), (2, 30_000, tokens * 3)] {
+        for (count, takes_ms, tokens) in [(40, 300, 60), (2, 30_000, tokens)] {
             for _ in 0..count {
                 let ticket = bench.health.begin(&request("bob"), bench.now_ms);
                 bench.wait(takes_ms.max(TICK_MS));
@@ -59,7 +59,7 @@ fn a_late_response_is_no_fault_if_its_length_explains_it() {
                 bench.health.end(ticket, Outcome::Succeeded, bench.now_ms);
             }
         }
-        assert_eq!(bench.readiness(&request("bob")), expected, "{tokens}");
+        assert_eq!(bench.readiness(&Request { may_probe: false, ..request("bob") }), expected, "{tokens}");
     }
 }
 

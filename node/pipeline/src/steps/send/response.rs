@@ -262,7 +262,10 @@ impl Attempt<'_> {
         let cause = if is_account_limit {
             // The account at the provider has no credit, or has reached a spend limit.
             self.record_account_limit(call.observation, call.credential.key())
-        } else if lower_cap.is_some() || rejected_fields.cache_markers || health::is_own_fault(status, &body)
+        } else if lower_cap.is_some()
+            || rejected_fields.cache_markers
+            || health::is_own_fault(status, &body)
+            || exchange::is_forcing_rejected(&body)
         {
             // The backend is healthy, so nothing is recorded, but another one may serve the request.
             Cause::Backend
