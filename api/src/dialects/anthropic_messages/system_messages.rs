@@ -63,7 +63,7 @@ fn system_parts(
     match message.text_or_parts("content")? {
         None => {}
         Some(TextOrParts::Text(text)) => {
-            parts.extend((!text.is_empty()).then(|| Part::new(Content::Text(text), path)))
+            parts.extend((!text.is_empty()).then(|| Part::new(Content::Text(text), path)));
         }
         Some(TextOrParts::Parts(blocks)) => {
             for block in blocks {
