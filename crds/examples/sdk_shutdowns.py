@@ -13,38 +13,22 @@ from pathlib import Path
 
 def openai_dates(packages: Path) -> dict[str, str]:
     """The docstring of `ChatModel` has items such as `- "gpt-5", "o3": Announced shutdown date: 2026-12-11.`"""
-    text = " ".join(
-        (packages / "openai/types/shared/chat_model.py").read_text().split()
-    )
-    items = re.findall(
-        r'- ((?:"[^"]+",? ?)+): Announced shutdown date: (\d{4}-\d\d-\d\d)', text
-    )
-    return {
-        model: date
-        for models, date in items
-        for model in re.findall(r'"([^"]+)"', models)
-    }
+    text = " ".join((packages / "openai/types/shared/chat_model.py").read_text().split())
+    items = re.findall(r'- ((?:"[^"]+",? ?)+): Announced shutdown date: (\d{4}-\d\d-\d\d)', text)
+    return {model: date for models, date in items for model in re.findall(r'"([^"]+)"', models)}
 
 
 def anthropic_dates(packages: Path) -> dict[str, str]:
     """`DEPRECATED_MODELS` has dates such as "January 22nd, 2027"."""
     text = (packages / "anthropic/_data/deprecated_models.py").read_text()
     dates: dict[str, str] = ast.literal_eval(text[text.index("{") :])
-    plain = {
-        model: re.sub(r"(\d)[a-z]{2},", r"\1,", date) + " +0000"
-        for model, date in dates.items()
-    }
-    return {
-        model: datetime.strptime(date, "%B %d, %Y %z").date().isoformat()
-        for model, date in plain.items()
-    }
+    plain = {model: re.sub(r"(\d)[a-z]{2},", r"\1,", date) + " +0000" for model, date in dates.items()}
+    return {model: datetime.strptime(date, "%B %d, %Y %z").date().isoformat() for model, date in plain.items()}
 
 
 def main() -> None:
     packages = Path(sys.argv[1])
-    models = json.loads(
-        (packages / "litellm/model_prices_and_context_window_backup.json").read_text()
-    )
+    models = json.loads((packages / "litellm/model_prices_and_context_window_backup.json").read_text())
     of_openai = openai_dates(packages)
     if not of_openai:
         sys.exit("OpenAI's SDK lists its shutdown dates in another way now")
@@ -56,9 +40,7 @@ def main() -> None:
             entry = models.get(model, {})
             is_own = entry.get("litellm_provider") == provider
             key = model if is_own else f"{provider}/{model}"
-            models.setdefault(key, {"litellm_provider": provider})[
-                "deprecation_date"
-            ] = date
+            models.setdefault(key, {"litellm_provider": provider})["deprecation_date"] = date
     json.dump(models, sys.stdout)
 
 

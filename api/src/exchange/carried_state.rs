@@ -156,12 +156,6 @@ pub fn newest(endpoint: Endpoint, body: &Bytes) -> Option<Fingerprint> {
     Some(piece.fingerprint().beside(prefix_of(&draft)))
 }
 
-/// Whether a short request seems to have signed reasoning.
-pub(crate) fn may_be_in(body: &[u8]) -> bool {
-    let signs = [r#"ignature":"#, r#""reasoning_details":"#, r#""redacted_thinking""#];
-    signs.iter().any(|sign| memchr::memmem::find(body, sign.as_bytes()).is_some())
-}
-
 /// Whether an error response says that the request's state is not valid there.
 pub fn is_rejection(status: StatusCode, error: &[u8]) -> bool {
     let error = String::from_utf8_lossy(&error[..error.len().min(MAX_ERROR_BYTES)]).to_ascii_lowercase();

@@ -1,3 +1,5 @@
+//! Tests which carried state is removed from each format, and what else changes with it.
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;

@@ -1,3 +1,5 @@
+//! Tests forced tool calls at a model that cannot be forced.
+
 use serde_json::{Value, json};
 
 use super::forces_call;

@@ -4,7 +4,6 @@ use crc32fast::Hasher;
 use http::HeaderMap;
 
 use crate::endpoint::Endpoint;
-use crate::exchange::carried_state;
 use crate::scan::{self, Member};
 
 /// The headers in which Codex names its session. Claude Code and other agents send one that ends in `-session-id`.
@@ -44,7 +43,7 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
 
     // A short request gains nothing from the cache. A Responses request is hashed anyway, because a later one may refer
     // to its output items, which only the same provider account has. Signed reasoning is valid only there too.
-    if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses && !carried_state::may_be_in(body) {
+    if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses && !has_signed_reasoning(body) {
         return None;
     }
     if let Some(system) = system {
@@ -62,6 +61,12 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
         }
     }
     Some(hasher.finalize())
+}
+
+/// Whether a short request seems to have signed reasoning.
+fn has_signed_reasoning(body: &[u8]) -> bool {
+    let signs = [r#"ignature":"#, r#""reasoning_details":"#, r#""redacted_thinking""#];
+    signs.iter().any(|sign| memchr::memmem::find(body, sign.as_bytes()).is_some())
 }
 
 /// For each group of names, the first value that is neither null nor empty.

@@ -216,6 +216,7 @@ export interface Responses {
     needs_key: boolean;
     refused: string | null;
     models: Model[];
+    retirements: string[];
   };
   "/v1/requests": { requests: LoggedRequest[]; next: string | null; unanswered: Unanswered[] };
   "/v1/incidents": { incidents: Incident[]; more: boolean; unanswered: Unanswered[] };
