@@ -35,6 +35,8 @@ pub(crate) struct Failover<'a> {
     tried_before_return: Option<Tried>,
     /// How often the call has moved to a new candidate.
     moves: u32,
+    /// Whether a fallback has been left for later because of its health. It keeps its turn if it recovers meanwhile.
+    has_passed_over: bool,
     retries: Retries,
     /// The candidates that are not primaries of this call.
     fallbacks: Tried,
@@ -63,6 +65,7 @@ impl<'a> Failover<'a> {
             tried: skipped,
             tried_before_return: None,
             moves: 0,
+            has_passed_over: false,
             retries: Retries::default(),
             fallbacks,
             avoided_primary,
@@ -108,10 +111,12 @@ impl<'a> Failover<'a> {
         // An *impaired* backend is slow or cuts its streams. Retrying after a transient error is more promising, so
         // such a backend is offered only as `avoided`.
         let impaired = untried.filter(|index| cause == Cause::Transient && self.is_impaired(*index));
+        let passed_over = impaired.or_else(|| self.last_resort(cause));
+        self.has_passed_over |= passed_over.is_some();
         let alternatives = Alternatives {
             current: self.index,
             role: self.role(),
-            avoided: self.avoided_primary.or(impaired).or_else(|| self.last_resort(cause)),
+            avoided: self.avoided_primary.or(passed_over),
             may_add_load: true,
             max_retries: if may_retry { self.max_retries() } else { None },
             has_policy: self.has_policy(),
@@ -160,7 +165,8 @@ impl<'a> Failover<'a> {
         let Routed { gateway, plan, call } = self.routed;
         let index = choice::choose_any(plan, self.tried_before_return.as_ref().unwrap_or(&self.tried))?;
         let readiness = choice::readiness(plan, &plan.rule.candidates[index], call, gateway.elapsed_ms());
-        matches!(readiness, Readiness::Impaired | Readiness::Unhealthy).then_some(index)
+        let is_avoided = self.has_passed_over || readiness >= Readiness::Impaired;
+        (is_avoided && readiness != Readiness::Paused).then_some(index)
     }
 
     /// The role of the current candidate.
