@@ -29,8 +29,8 @@ pub use compile::{
     compile_with, google_account, read_amount, stages,
 };
 pub use load::{
-    API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, json_schema, parse, parse_as_is,
-    parse_foreign, secret_fields,
+    API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, escape_variables, json_schema,
+    parse, parse_as_is, parse_foreign, secret_fields,
 };
 pub use problem::{
     Expected, PortConflict, Problem, ProblemKind, Severity, SourceLocation, without_consequences,
@@ -41,7 +41,7 @@ pub use resources::{
     BudgetSpec, CapacitySpec, ChargeKind, ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec,
     ContentLogSpec, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec,
     GatewayConfigSpec, GatewaySpec, GuardrailAction, GuardrailSpec, HttpRouteSpec, InferenceObjectiveSpec,
-    InferencePoolSpec, Kind, McpRouteSpec, NamespaceContent, OnFull, PodContent, PriceListSpec,
+    InferencePoolSpec, Kind, LimitedTo, McpRouteSpec, NamespaceContent, OnFull, PodContent, PriceListSpec,
     QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, ReportProvider, Resource, SecretContent,
     SecurityPolicySpec, ServiceSpec, SignInSpec, SpanConvention, TeamSpec, Unreadable, crd_yaml, kinds,
 };
@@ -56,8 +56,8 @@ pub use snapshot::{
     Distance, EarlyHeaders, Egress, Endpoint, EvalError, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice,
     Google, GoogleAccount, GoogleFederation, Grant, Guardrail, GuardrailRule, GuardrailService, HashKey,
     HeaderChanges, HeaderEdits, HealthCheck, HostPattern, HttpChanges, HttpCheck, HttpMatchInput, HttpRule,
-    HttpTable, InboundPort, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource,
-    KeySuccessors, Listener, ListenerAddress, ListenerId, ListenerTable, LoadBalancing, Locality,
+    HttpTable, InboundPort, Issuer, IssuerTable, Jwks, JwtAccess, KeyDetails, KeyRecord, KeyRejection,
+    KeySource, KeySuccessors, Listener, ListenerAddress, ListenerId, ListenerTable, LoadBalancing, Locality,
     MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint,
     McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer, McpTransport, ModelFacts, ModelOverride,
     ModelUse, NO_SESSION, NameFilter, Network, ObjectIds, ObjectPolicy, ObjectSharing, Objective, OidcClient,

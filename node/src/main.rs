@@ -34,6 +34,7 @@ fn main() -> ExitCode {
         Command::Rollback(settings) => commands::history::rollback(&settings),
         Command::Apply(settings) => commands::resources::apply(&settings),
         Command::Get(settings) => commands::get::get(&settings),
+        Command::Export(args) => commands::export::run(&args),
         Command::Delete(settings) => commands::resources::delete(&settings),
         Command::Status(args) => commands::status::run(&args),
         Command::Top(settings) => commands::top::top(&settings),

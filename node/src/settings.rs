@@ -5,6 +5,7 @@ mod backup;
 mod bills;
 mod budget;
 mod components;
+mod examples;
 mod forms;
 mod guardrail;
 mod import;
@@ -39,20 +40,20 @@ use tollgate_runtime::clock;
 pub(crate) use backend::{AddBackendArgs, BackendCommand, FieldArgs, RotateBackendArgs, RouteArgs};
 pub(crate) use backup::{BackupArgs, RestoreArgs};
 pub(crate) use bills::{InvoiceArgs, ReconcileArgs, StatementArgs, parse_month};
-pub(crate) use budget::{AdjustmentArgs, BudgetCommand};
+pub(crate) use budget::{AdjustmentArgs, BudgetCommand, SetBudgetArgs};
 pub(crate) use forms::FormArgs;
 pub(crate) use guardrail::{GuardrailCommand, GuardrailTestArgs};
 pub(crate) use import::{ImportCommand, LitellmArgs};
-pub(crate) use keys::{CreateKeyArgs, KeyCommand};
+pub(crate) use keys::{CreateKeyArgs, KeyCommand, OneKeyArgs, UpdateKeyArgs};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{
     AuditArgs, Explain, HistoryArgs, LedgerArgs, PseudonymizeArgs, SegmentCommand, TimeRange,
 };
 pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
-pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
+pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand, SetPriceArgs};
 pub(crate) use requests::RequestsArgs;
-pub(crate) use resources::{Apply, Delete, Diff, Get, History, Output, Rollback, Validate};
+pub(crate) use resources::{Apply, Delete, Diff, ExportArgs, Get, History, Output, Rollback, Validate};
 pub(crate) use rotate::{RotateCommand, RotateKeyArgs};
 pub(crate) use run::Run;
 pub(crate) use teams::{
@@ -121,6 +122,10 @@ pub(crate) enum Command {
     Apply(Apply),
     /// List resources and their errors.
     Get(Get),
+    /// Print the resources as one file that `apply` accepts, for this cluster or another.
+    ///
+    /// Secrets are replaced by variables. If such a variable is not set, `apply` keeps the cluster's secret.
+    Export(ExportArgs),
     /// Delete resources that were created with `apply`.
     Delete(Delete),
     /// List the changes to the configuration, or show one.
@@ -133,14 +138,14 @@ pub(crate) enum Command {
     Status(QueryArgs),
     /// Show a live view of nodes, spending rates and remaining budgets.
     Top(Top),
-    /// Inspect, top up and reset budgets.
+    /// Set, inspect, top up and reset budgets.
     #[command(subcommand)]
     Budget(BudgetCommand),
     /// Manage consumers' API keys.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Add backends, route models to them, show their health, and take them out of service.
-    #[command(subcommand)]
+    /// Add providers as backends, route models to them, show their health, and take them out of service.
+    #[command(subcommand, visible_alias = "provider")]
     Backend(BackendCommand),
     /// Test Guardrails.
     #[command(subcommand)]
@@ -151,7 +156,7 @@ pub(crate) enum Command {
     Logout(AdminArgs),
     /// Print a short-lived token for model requests, or manage tokens for the admin API.
     Token(TokenArgs),
-    /// Import model prices, or set a price for unlisted models.
+    /// List, set and import the prices of models.
     #[command(subcommand)]
     Prices(PricesCommand),
     /// Report usage and cost.

@@ -21,7 +21,7 @@ fn errors_include_the_line_number() {
         ("apiVersion: v1",          "in.yaml:1: document 1: kind: expected kind to be a non-empty string"), // no kind
         ("apiVersion: 1\nkind: X",  "apiVersion: expected apiVersion to be a non-empty string, got 1"), // no text
         ("apiVersion: v1\nkind: ConfigMap", "ConfigMap in document 1: metadata.name: expected a value"), // no name
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: A_b", "in.yaml:4: ConfigMap default/A_b: metadata.name: expected a string matching"), // no DNS name
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: A_b", "in.yaml:4: ConfigMap default/A_b: metadata.name: expected a name of lowercase letters"), // no DNS name
         ("apiVersion: v2\nkind: ConfigMap\nmetadata: {name: a}", "apiVersion: expected one of the versions v1, got v2"), // no such version
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, nam: b}", "metadata.nam: expected a known field name"), // strict there too
         ("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}", "not honoured: expected a gateway resource: Deployment"), // infrastructure

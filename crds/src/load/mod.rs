@@ -18,6 +18,7 @@ mod intended;
 mod json_schema;
 mod lines;
 mod object;
+mod optional_secrets;
 mod placeholder;
 mod provider;
 mod redact;
@@ -49,6 +50,7 @@ use lines::Lines;
 pub use foreign::{ForeignYaml, parse_foreign};
 pub use json_schema::json_schema;
 pub use redact::secret_fields;
+pub use scalar::escape_variables;
 pub use source::ResourceSource;
 
 /// A resource after schema validation, with its source location.
@@ -146,6 +148,11 @@ impl Document<'_> {
     /// Like [`parse`], for this document.
     pub fn parse(self, variable: &dyn Fn(&str) -> Option<String>) -> (Vec<Loaded>, Vec<Problem>) {
         read_document(self.source(), Some(variable))
+    }
+
+    /// Like [`parse_as_is`], for this document.
+    pub fn parse_as_is(self) -> (Vec<Loaded>, Vec<Problem>) {
+        read_document(self.source(), None)
     }
 
     /// Whether `source` starts on the same line of its file.

@@ -76,7 +76,7 @@ static METADATA: LazyLock<Shape> =
 const MAX_KUBERNETES_RULES: usize = 15;
 /// The number of rules that an AIGatewayRoute in a file may have.
 pub(super) const MAX_FILE_RULES: usize = 1_000;
-const ONLY_IN_FILES: &str = "the full form (short forms work only in files and with `tollgate apply`)";
+const ONLY_IN_FILES: &str = "the full form (short forms do not work in Kubernetes or in a List)";
 
 /// The shape of a route with more rules than Kubernetes allows. It lacks the CEL rule for unique rule names, whose time
 /// grows with the square of their number.

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Loaded, ResourceSource, inline_backend, intended, lines, object, scalar};
+use super::{Loaded, ResourceSource, inline_backend, intended, lines, object, optional_secrets, scalar};
 use crate::problem::Problem;
 use crate::schema::{Audience, REDACTED, Secrecy, Shape, ShapeKind, push_index, push_key, redact_url};
 
@@ -26,6 +26,8 @@ const ADDRESS_FIELDS: [&str; 3] = ["url", "backend", "backendRef"];
 const LIST_ITEM: &str = "";
 /// `kubectl apply` copies the whole resource into this annotation.
 const LAST_APPLIED: &str = "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
+/// What a caller of LiteLLM's API has said about a user or a team, which may be personal data.
+const LITELLM_FIELDS: &str = "/metadata/annotations/tollgate.dev~1litellm";
 
 impl ResourceSource {
     /// The resource for display. Variables are not substituted.
@@ -46,6 +48,9 @@ impl ResourceSource {
         }
         if let Some(copy) = value.pointer_mut(LAST_APPLIED) {
             hide(copy);
+        }
+        if let Some(fields) = value.pointer_mut(LITELLM_FIELDS) {
+            Secrecy::AdminOnly.redact(fields, audience);
         }
 
         let view = View { audience, has_variables: self.variables.is_some() };
@@ -85,8 +90,8 @@ struct View {
 impl View {
     /// Hides the secrets in the field `name`. `shape` is the field's schema, if it has one.
     fn redact(self, name: &str, value: &mut Value, shape: Option<&Shape>) {
-        // A schema that allows anything says nothing about secrets, so it counts as no schema.
-        let shape = shape.filter(|shape| !matches!(shape.kind, ShapeKind::Any));
+        // An unmarked schema that allows anything says nothing about secrets, so it counts as no schema.
+        let shape = shape.filter(|shape| shape.secrecy.is_some() || !matches!(shape.kind, ShapeKind::Any));
         match (secrecy_of(name, value, shape), value) {
             (Some(secrecy), value) => self.hide(secrecy, value),
             (None, Value::Array(items)) => {
@@ -242,6 +247,7 @@ impl Loaded {
         let Some(shape) = object::shape_of(self.kind) else { return Ok(None) };
         let Some(mut value) = self.source.to_raw_json() else { return Ok(None) };
         let before = value.clone();
+        optional_secrets::drop_unused_defaults(&mut value, &self.source);
 
         let not_stored = |field: &str| {
             let expected = "the value itself, not the placeholder that `tollgate get` shows";
@@ -259,6 +265,10 @@ impl Loaded {
         }
 
         let stored = stored.map(Self::to_json).unwrap_or_default();
+        if self.source.substitutes() {
+            let not_set = |name| Box::new(self.problem("", "", format!("the variable {name} to be set")));
+            optional_secrets::restore(&mut value, &stored).map_err(not_set)?;
+        }
         if self.kind == "Consumer" {
             restore_inline_keys(&mut value, &stored).map_err(|field| not_stored(&field))?;
         }
@@ -402,7 +412,7 @@ impl Restorer {
 
 /// Finds the item of the `stored` list that corresponds to `item`. Items are matched by name, so that reordering a list
 /// never restores a secret into another item.
-fn counterpart<'s>(item: &Value, position: usize, stored: &'s Value) -> &'s Value {
+pub(super) fn counterpart<'s>(item: &Value, position: usize, stored: &'s Value) -> &'s Value {
     // A body mutation has no `name`, and is identified by its `path`.
     let id = if item["name"].is_null() && item["value"].is_string() { "path" } else { "name" };
     let is_same = |other: &&Value| other[id] == item[id];

@@ -47,6 +47,24 @@ pub(super) fn substitute(text: &str, variables: Variables<'_>) -> Result<Substit
     Ok(Substituted { text: out, has_variable })
 }
 
+/// Escapes all text in a value, so that substitution gives it back. A lone `$`, as in `$100`, needs no escape.
+pub fn escape_variables(value: &mut Value) {
+    let escape = |text: &str| {
+        if text.contains("${") || text.contains("$$") { text.replace('$', "$$") } else { text.to_owned() }
+    };
+    match value {
+        Value::String(text) => *text = escape(text),
+        Value::Array(items) => items.iter_mut().for_each(escape_variables),
+        Value::Object(fields) => {
+            for (name, mut field) in std::mem::take(fields) {
+                escape_variables(&mut field);
+                fields.insert(escape(&name), field);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
 /// Whether the text is exactly one variable.
 pub(super) fn is_one_variable(text: &str) -> bool {
     text.strip_prefix("${")

@@ -64,6 +64,11 @@ impl ResourceSource {
         if is_whole_document && uses_no_variables { Some(&self.text) } else { None }
     }
 
+    /// Whether `${NAME}` and `$$` have a meaning in the text.
+    pub const fn substitutes(&self) -> bool {
+        self.variables.is_some()
+    }
+
     /// Creates a source without variable substitution.
     pub fn plain(file: &str, text: &str) -> Self {
         let file = file.to_owned();

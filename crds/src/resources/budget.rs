@@ -130,6 +130,9 @@ pub(crate) struct BudgetMatch {
     pub(crate) user: Option<Pattern>,
     /// The Consumer, as `namespace/name`, or as a name in the Budget's namespace.
     pub(crate) consumer: Option<Pattern>,
+    /// The name of an API key, usually together with `consumer`. A key that has replaced another one has the name of
+    /// the first key that was replaced.
+    pub(crate) api_key: Option<Pattern>,
     /// The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's
     /// name is used as the end user.
     pub(crate) end_user: Option<Pattern>,

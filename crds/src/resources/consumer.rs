@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::definition::{Crd, Definition, definition_of_spec};
-use super::text::{NameText, ObjectName, Pattern};
+use super::text::{NameText, ObjectName, Pattern, Untyped};
 use super::{Resource, TOLLGATE_GROUP};
 
 /// A client of the gateway: its credentials, and its identity in budgets and in the ledger.
@@ -54,7 +54,7 @@ pub struct ConsumerSpec {
 /// Access restrictions. `*` in a name matches any sequence of characters. An unset field does not restrict.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct LimitedTo {
+pub struct LimitedTo {
     /// The allowed models. If empty, all are allowed. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
@@ -92,8 +92,8 @@ pub(crate) struct LimitedTo {
     {"rule": "has(self.secretRef) != has(self.hash)", "message": "must have exactly one of secretRef, hash"},
 ]))]
 pub(crate) struct ApiKey {
-    /// The name of the key in budgets and in the ledger. Must be a DNS label of at most 63 characters.
-    #[schemars(length(min = 1, max = 63), regex(pattern = super::text::DNS_LABEL))]
+    /// The name of the key in budgets and in the ledger: at most 63 letters, digits, `-` and `_`.
+    #[schemars(length(min = 1, max = 63), regex(pattern = super::text::KEY_NAME))]
     pub(crate) name: String,
     /// The Secret that holds the key. Exactly one of `secretRef` and `hash` must be set.
     pub(crate) secret_ref: Option<KeyReference>,
@@ -107,6 +107,18 @@ pub(crate) struct ApiKey {
     /// Restrictions for this key, in addition to those of the Consumer.
     #[serde(default)]
     pub(crate) limited_to: LimitedTo,
+    /// If true, the key is refused. Unlike a revocation, this can be undone.
+    #[serde(default)]
+    pub(crate) suspended: bool,
+    /// Your own ID for the key, such as a customer number. At most 256 characters.
+    #[schemars(length(min = 1, max = 256))]
+    pub(crate) id: Option<Box<str>>,
+    /// Any data of your own. The audit log does not show its values.
+    #[schemars(extend("x-tollgate-secret" = "adminOnly"))]
+    pub(crate) metadata: Option<Untyped>,
+    /// The time (RFC 3339) at which the key was created. It is only displayed.
+    #[schemars(extend("format" = "date-time"))]
+    pub(crate) created_at: Option<Box<str>>,
 }
 
 /// A reference to one entry of a Secret in the same namespace.

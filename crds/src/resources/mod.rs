@@ -72,7 +72,7 @@ pub use budget::BudgetSpec;
 pub use capacity::{CapacitySpec, OnFull};
 pub use client_traffic_policy::ClientTrafficPolicySpec;
 pub use config_map::ConfigMapContent;
-pub use consumer::ConsumerSpec;
+pub use consumer::{ConsumerSpec, LimitedTo};
 pub use content_log::{ContentLogSpec, SpanConvention};
 pub use endpoint_slice::EndpointSliceContent;
 pub use envoy_proxy::EnvoyProxySpec;
@@ -138,7 +138,7 @@ pub(crate) use client_validation::{
     AltNamesSpec, ClientValidationSpec, CrlSpec, FrontendMode, FrontendTls, FrontendValidation, StringMatch,
     StringMatchType, ValidationMode,
 };
-pub(crate) use consumer::{ApiKey, CertificateSubject, JwtSubject, KeyReference, LimitedTo};
+pub(crate) use consumer::{ApiKey, CertificateSubject, JwtSubject, KeyReference};
 pub(crate) use content_log::ContentOnFull;
 pub use crd::crd_yaml;
 pub(crate) use definition::{Definition, metadata_schema};
@@ -185,8 +185,8 @@ pub(crate) use security_policy::{
 pub(crate) use service::ServicePort;
 pub(crate) use sign_in::{ClaimNames, RoleRuleSpec};
 pub(crate) use text::{
-    AmountText, DateText, DayText, GatewayDuration, Group, HeaderName, Hostname, KindName, NameText,
-    ObjectName, Pattern, PriceText, QuantityText, Untyped,
+    AmountText, DNS_LABEL, DNS_NAME, DateText, DayText, GatewayDuration, Group, HeaderName, Hostname,
+    KEY_NAME, KindName, NameText, ObjectName, Pattern, PriceText, QuantityText, Untyped,
 };
 pub(crate) use unsupported::unsupported_kind_message;
 

@@ -19,7 +19,7 @@ fn consumers() {
         (key(json!({"name": "k", "hash": HASH, "secretRef": reference})), "exactly one of secretRef, hash", "not both"),
         (key(json!({"name": "k"})),                                    "exactly one of secretRef, hash", "nor neither"),
         (key(json!({"name": "k", "hash": HASH.to_uppercase()})),       "a string matching", "as sha256sum writes it"),
-        (key(json!({"name": "K/1", "hash": HASH})),                    "a string matching", "names are parts of names"),
+        (key(json!({"name": "K/1", "hash": HASH})),                    "a name of letters, digits", "names are parts of names"),
         (key(json!({"name": "k", "hash": HASH, "notAfter": "2027"})),  "an RFC 3339 timestamp such as", "incomplete timestamp"),
         (json!({"apiKeys": [{"name": "k", "hash": HASH}, {"name": "k", "hash": HASH}]}), "entries with unique name", "duplicate name"),
         (keys(32),                                                     "", "32 keys"),

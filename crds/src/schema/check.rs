@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 use super::date_time;
 use super::shape::{Lazy, ListShape, ObjectShape, Rule, Shape, ShapeKind, StringShape, Uniqueness};
 use crate::problem::excerpt;
+use crate::resources::{DNS_LABEL, DNS_NAME, KEY_NAME};
 
 /// A value that violates the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -370,6 +371,15 @@ fn describe_integer_range(min: i64, max: i64) -> String {
 fn describe_pattern(pattern: &Regex) -> String {
     if let Some(choices) = choices(pattern.as_str()) {
         return format!("one of {choices}");
+    }
+    let characters = match pattern.as_str() {
+        DNS_NAME => Some("lowercase letters, digits, `-` and `.`"),
+        DNS_LABEL => Some("lowercase letters, digits and `-`"),
+        KEY_NAME => Some("letters, digits, `-` and `_`"),
+        _ => None,
+    };
+    if let Some(characters) = characters {
+        return format!("a name of {characters} that starts and ends with a letter or digit");
     }
     // A duration is recognized by probing its pattern with examples.
     let is_duration = ["12h", "30m"].iter().all(|text| pattern.is_match(text)) && !pattern.is_match("12x");

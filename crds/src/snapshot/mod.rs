@@ -88,8 +88,8 @@ pub use references::ReferenceSet;
 pub use roles::{AdminToken, AdminTokenTable, Grant, Role};
 pub use security::{
     Access, AccessRequest, AccessRules, Allowlist, ApiKeyAccess, ClaimHeader, Consumer, ConsumerTable, Cors,
-    Csrf, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection,
-    KeySource, KeySuccessors, Successor, Team, TeamTable,
+    Csrf, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyDetails, KeyRecord,
+    KeyRejection, KeySource, KeySuccessors, Successor, Team, TeamTable,
 };
 pub use sign_in::{Authorization, Person, SignIn};
 pub use table::RouteTable;

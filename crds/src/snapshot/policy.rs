@@ -141,6 +141,12 @@ impl<'a> Policy<'a> {
         }
     }
 
+    /// Whether its `match` has this Consumer's name, and not only a pattern for it.
+    pub fn names_consumer(self, consumer: &Consumer) -> bool {
+        let mut matchers = self.matchers_of(|dimension| *dimension == Dimension::Consumer);
+        matchers.any(|matcher| matcher.patterns.contains(&consumer.full_name))
+    }
+
     /// Whether it applies at only some destinations.
     pub fn selects_destinations(self) -> bool {
         matches!(self, Self::Capacity(_))
@@ -232,7 +238,7 @@ impl<'a> Caller<'a> {
             team: consumer.team.as_deref(),
             user: consumer.user.as_deref(),
             consumer: Some(&consumer.full_name),
-            api_key: key.map(|record| consumer.key_successors.bucket_name(&record.key)),
+            api_key: key.map(KeyRecord::bucket_name),
             label: &label,
             ..RequestAttributes::default()
         })

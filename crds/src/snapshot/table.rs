@@ -233,6 +233,18 @@ impl RouteTable {
         self.auth_requirements.get(&listener_id).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns a test of whether the rule's wildcards accept a model, on any host and with any headers.
+    pub fn wildcard_test(&self, rule: &Rule) -> impl Fn(&str) -> bool {
+        let entries = self.hosts.patterns().into_values().flat_map(|table| &table.other);
+        let own: Vec<&Entry> = entries.filter(|entry| entry.rule.index == rule.index).collect();
+        move |model| {
+            own.iter().any(|entry| {
+                let mut conditions = entry.headers.iter().filter(|header| header.name == super::MODEL_HEADER);
+                conditions.all(|header| header.value.matches(model.as_bytes()))
+            })
+        }
+    }
+
     /// Returns all rules, by index.
     pub fn rules(&self) -> &[Arc<Rule>] {
         &self.rules

@@ -38,9 +38,18 @@ spec:
                 items:
                   description: "An API key, given as a Secret reference or as a hash."
                   properties:
+                    createdAt:
+                      description: "The time (RFC 3339) at which the key was created. It is only displayed."
+                      format: date-time
+                      type: string
                     hash:
                       description: "The SHA-256 hash of the key, as `sha256:` followed by 64 lowercase hex digits."
                       pattern: "^sha256:[0-9a-f]{64}$"
+                      type: string
+                    id:
+                      description: "Your own ID for the key, such as a customer number. At most 256 characters."
+                      maxLength: 256
+                      minLength: 1
                       type: string
                     limitedTo:
                       description: "Restrictions for this key, in addition to those of the Consumer."
@@ -98,11 +107,14 @@ spec:
                           maxItems: 256
                           type: array
                       type: object
+                    metadata:
+                      description: Any data of your own. The audit log does not show its values.
+                      x-kubernetes-preserve-unknown-fields: true
                     name:
-                      description: The name of the key in budgets and in the ledger. Must be a DNS label of at most 63 characters.
+                      description: "The name of the key in budgets and in the ledger: at most 63 letters, digits, `-` and `_`."
                       maxLength: 63
                       minLength: 1
-                      pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
+                      pattern: "^[A-Za-z0-9]([-_A-Za-z0-9]*[A-Za-z0-9])?$"
                       type: string
                     notAfter:
                       description: "The time (RFC 3339) at which the key expires. By default, it never expires."
@@ -125,6 +137,9 @@ spec:
                       - name
                       - key
                       type: object
+                    suspended:
+                      description: "If true, the key is refused. Unlike a revocation, this can be undone."
+                      type: boolean
                   required:
                   - name
                   type: object
@@ -368,6 +383,11 @@ spec:
               match:
                 description: "Selects the requests that the budget applies to. All conditions must match, and `*` in a value matches any sequence of characters. Defaults to all requests."
                 properties:
+                  apiKey:
+                    description: "The name of an API key, usually together with `consumer`. A key that has replaced another one has the name of the first key that was replaced."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
                   backends:
                     description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
                     items:
@@ -712,6 +732,11 @@ spec:
                     match:
                       description: "Selects the requests, as in a Budget. Defaults to all."
                       properties:
+                        apiKey:
+                          description: "The name of an API key, usually together with `consumer`. A key that has replaced another one has the name of the first key that was replaced."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
                         backends:
                           description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
                           items:
@@ -1023,6 +1048,11 @@ spec:
               match:
                 description: "Selects the requests, as in a Budget. Defaults to all. A call that names no model, such as an upload, matches any `models`."
                 properties:
+                  apiKey:
+                    description: "The name of an API key, usually together with `consumer`. A key that has replaced another one has the name of the first key that was replaced."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
                   backends:
                     description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
                     items:
@@ -1410,6 +1440,11 @@ spec:
               match:
                 description: "Selects the requests, as in a Budget. Defaults to all."
                 properties:
+                  apiKey:
+                    description: "The name of an API key, usually together with `consumer`. A key that has replaced another one has the name of the first key that was replaced."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
                   backends:
                     description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
                     items:

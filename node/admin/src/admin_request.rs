@@ -33,6 +33,20 @@ pub(super) struct AdminRequest {
     pub(super) body: RequestBody,
 }
 
+/// Who asks this node for a change.
+#[derive(Clone, Copy)]
+pub(super) struct Requester<'a> {
+    pub(super) admin: &'a Admin,
+    pub(super) principal: &'a Principal,
+    pub(super) operator: &'a str,
+}
+
+impl AdminRequest {
+    pub(super) fn requester(&self) -> Requester<'_> {
+        Requester { admin: &self.admin, principal: &self.principal, operator: &self.operator }
+    }
+}
+
 /// A request body that has not been read yet.
 pub(super) struct RequestBody {
     /// In lower case, without parameters.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::error::{ApiError, ErrorCode};
 use tollgate_admin_types::resources::{ChangeResult, FieldChange, ManualStep, ResourceChange};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_cluster::state::revisions::ChangeSource;
@@ -23,7 +23,7 @@ use tollgate_runtime::clock;
 
 use super::principal::has_self_service;
 use super::reply::{Json, JsonResult};
-use super::{Admin, effects};
+use super::{Admin, effects, sent_manifests};
 
 /// The timeout for each step of a change.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,8 +42,10 @@ pub(super) enum ChangeRequest<'a> {
     Compare(Manifests, Pruning),
     Delete(Vec<ResourceKey>),
     Rollback(Target),
-    /// Changes keys, tokens or people. The function returns the resources to apply, and runs again after a conflict.
+    /// Changes tokens or people. The function returns the resources to apply, and runs again after a conflict.
     Edit(&'a Edit<'a>),
+    /// Changes keys and their Budgets. The function runs again after a conflict.
+    Keys(&'a Form<'a>),
     /// Deletes resources that hold credentials.
     Revoke(Vec<ResourceKey>),
     /// Applies and deletes the resources that a form of the console produces. The function runs again after a conflict.
@@ -59,6 +61,12 @@ pub(super) struct FormChange {
     pub(super) deleted: Vec<ResourceKey>,
     /// Selects the warnings to leave out.
     pub(super) is_expected: fn(&Problem) -> bool,
+}
+
+impl Default for FormChange {
+    fn default() -> Self {
+        Self { sources: Vec::new(), deleted: Vec::new(), is_expected: |_| false }
+    }
 }
 
 /// Computes the resources to apply from the stored resources and the compiled configuration.
@@ -97,22 +105,22 @@ impl ChangeRequest<'_> {
         match self {
             Self::Apply(_) | Self::Compare(..) | Self::Delete(_) | Self::Form(_) => ChangeSource::Api,
             Self::Rollback(_) => ChangeSource::Rollback,
-            Self::Edit(_) | Self::Revoke(_) => ChangeSource::Keys,
+            Self::Edit(_) | Self::Keys(_) | Self::Revoke(_) => ChangeSource::Keys,
         }
     }
 
     /// Whether planning this change reads the compiled configuration, in addition to the stored resources.
     const fn reads_config(&self) -> bool {
-        matches!(self, Self::Edit(_) | Self::Rollback(_) | Self::Form(_))
+        matches!(self, Self::Edit(_) | Self::Keys(_) | Self::Rollback(_) | Self::Form(_))
     }
 }
 
 impl Manifests {
-    /// Parses the resources, of which there must be some.
-    pub(super) fn load(&self) -> Result<ApplyRequest, ApiError> {
+    /// Parses the resources, of which there must be some. `stored` has the variables that they may keep.
+    pub(super) fn load(&self, stored: &ResourceMap) -> Result<ApplyRequest, ApiError> {
         let request = match self {
             Self::Text { name, text } => {
-                let (loaded, problems) = tollgate_crds::parse_as_is(name, text);
+                let (loaded, problems) = sent_manifests::parse(name, text, stored);
                 ApplyRequest { loaded, problems, ..load_sources(&[]) }
             }
             Self::Written(sources) => load_sources(sources),
@@ -153,7 +161,8 @@ pub(super) async fn change(
         if options.revision.is_some_and(|revision| revision != current.revision) {
             return Err(ApiError::conflict(
                 "nothing was changed because the configuration has a newer revision",
-            ));
+            )
+            .with_code(ErrorCode::ConcurrentChange));
         }
         // The compiled configuration must be as new as the store before anything reads it.
         let reads_config = options.is_dry_run || request.reads_config();
@@ -206,11 +215,12 @@ pub(super) async fn change(
             Err(StoreWriteError::Refused(reason)) => return Err(ApiError::unprocessable(reason)),
             Err(StoreWriteError::Unreachable(reason)) => {
                 let message = format!("the change may not have been stored; retry it: {reason}");
-                return Err(ApiError::unavailable(message));
+                return Err(ApiError::unavailable(message).with_code(ErrorCode::OutcomeUnknown));
             }
         }
     }
-    Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}")))
+    Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}"))
+        .with_code(ErrorCode::ConcurrentChange))
 }
 
 /// Validates a request against the `current` resources, and returns the edits to the store. Adds warnings, replaced
@@ -235,10 +245,10 @@ fn plan(
     };
     let edits = match request {
         ChangeRequest::Apply(manifests) => {
-            apply(ApplyRequest { scope, ..restore_omitted(manifests.load()?, result) })
+            apply(ApplyRequest { scope, ..restore_omitted(manifests.load(resources)?, result) })
         }
         ChangeRequest::Compare(manifests, pruning) => {
-            let request = restore_omitted(manifests.load()?, result);
+            let request = restore_omitted(manifests.load(resources)?, result);
             let replaced = replaced_by(&request.loaded, resources, *pruning);
             result.replaced_files = replaced.files.into_iter().collect();
             apply(ApplyRequest { deleted: replaced.deleted, scope: EditScope::AsOwner, ..request })
@@ -251,8 +261,10 @@ fn plan(
             result.manual_steps = planned.manual_steps.into_iter().map(manual_step).collect();
             apply(ApplyRequest { deleted: planned.deleted, ..load_sources(&planned.restored) })
         }
-        ChangeRequest::Edit(edit) => apply(Manifests::Written(edit(resources, &config.snapshot)?).load()?),
-        ChangeRequest::Form(form) => {
+        ChangeRequest::Edit(edit) => {
+            apply(Manifests::Written(edit(resources, &config.snapshot)?).load(resources)?)
+        }
+        ChangeRequest::Form(form) | ChangeRequest::Keys(form) => {
             let FormChange { sources, deleted, is_expected } = form(resources, &config.snapshot)?;
             let mut edits = apply(ApplyRequest { deleted, ..load_sources(&sources) });
             if let Ok(edits) = &mut edits {
@@ -264,8 +276,10 @@ fn plan(
     let mut edits = edits.map_err(|problems| rejected(&problems))?;
 
     // If non-admins can add keys, each deleted key is recorded, so that its holder cannot add it again. An `Edit`
-    // writes such records itself.
-    if !matches!(request, ChangeRequest::Edit(_)) && has_self_service(&config.snapshot) {
+    // and a change of keys write such records themselves.
+    if !matches!(request, ChangeRequest::Edit(_) | ChangeRequest::Keys(_))
+        && has_self_service(&config.snapshot)
+    {
         edits.changes.extend(records::deleted_keys(resources, &edits.changes, clock::unix_ms() / 1_000));
     }
     Ok(edits)
@@ -277,6 +291,7 @@ pub(super) fn history(admin: &Admin) -> Result<History, ApiError> {
         ApiError::conflict(
             "the cluster keeps a history from data format 9 on; upgrade all of its nodes first",
         )
+        .with_code(ErrorCode::UpgradeNeeded)
     })
 }
 

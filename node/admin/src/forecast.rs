@@ -15,6 +15,7 @@ use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
 use super::admin_request::AdminRequest;
+use super::limit_budgets;
 use super::listing::{self, Listing, Page};
 use super::params::{Parameter, Values, pairs};
 use super::reply::{Json, JsonResult};
@@ -69,7 +70,12 @@ pub(super) async fn list(AdminRequest { admin, principal, uri, .. }: AdminReques
     all.sort_by_cached_key(sort_key);
 
     let Page { entries, next } = listing.page(&all, sort_key)?;
-    let buckets = entries.iter().map(|one| bucket_forecast(cluster, one, &erased)).collect();
+    let config = admin.gateway.config.latest();
+    let describe = |one: &BucketUsage| BucketForecast {
+        api_key: limit_budgets::key_of(&one.budget.name, &config.view.resources),
+        ..bucket_forecast(cluster, one, &erased)
+    };
+    let buckets = entries.iter().map(describe).collect();
     Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), next, buckets }))
 }
 
@@ -122,6 +128,7 @@ pub(crate) fn bucket_forecast(
     BucketForecast {
         budget: budget.name.clone(),
         r#for: status.describe(erased),
+        api_key: None,
         counts: budget.unit.name().to_owned(),
         enforcement: budget.enforcement.into(),
         is_rate: status.is_rate_limit(),

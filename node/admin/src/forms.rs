@@ -2,20 +2,24 @@
 //!
 //! A form may use every shorthand of configuration files. Its text is literal: a `$` in it never starts a variable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::error::{ApiError, ErrorCode};
 use tollgate_admin_types::forms::FormResult;
+use tollgate_admin_types::resources::ChangeResult;
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::entry::{ResourceMap, Source, StoredResource, name_of};
-use tollgate_crds::{Audience, Loaded, Problem, ResourceName, ResourceSource, Snapshot};
+use tollgate_crds::{Loaded, Problem, ResourceName, ResourceSource, Snapshot, escape_variables};
 
 use super::Admin;
 use super::change::{ChangeOptions, ChangeRequest, FormChange, change, rejected};
+use super::manifest_text::manifest_of;
 use super::params::{ParamError, Parameter, Values, only};
 use super::reply::{Json, JsonResult};
+use super::sent_manifests::{escape_new_strings, possible_keys};
+pub(super) use tollgate_config::resource_map::key;
 
 pub(super) const PARAMETERS: [Parameter; 1] =
     [Parameter::new("dry-run", Values::Boolean, "Show the change and its effects without storing it.")];
@@ -61,27 +65,40 @@ pub(super) async fn submit_expecting(
     // `plan` may run several times, and leaves the YAML of its last run here.
     let manifest = Mutex::new(String::new());
     let plan = |resources: &ResourceMap, snapshot: &Snapshot| {
-        let Written { apply, delete } = form(resources, snapshot)?;
-        for key in &delete {
-            check_editable(resources, key)?;
-        }
-        let sources = apply.into_iter().map(|object| source_of(object, resources));
-        let sources = sources.collect::<Result<Vec<_>, _>>()?;
-        *manifest.lock() = manifest_of(&sources);
-        Ok(FormChange { sources, deleted: delete, is_expected })
+        let change = form(resources, snapshot)?.into_change(resources)?;
+        *manifest.lock() = manifest_of(&change.sources);
+        Ok(FormChange { is_expected, ..change })
     };
-    let result = change(admin, &ChangeRequest::Form(&plan), options, operator).await;
-    let Json(mut change) =
-        result.map_err(|error| ApiError { message: without_locations(&error.message), ..error })?;
-    for warning in &mut change.warnings {
-        *warning = without_locations(warning);
-    }
-    let manifest = manifest.into_inner();
-    Ok(Json(FormResult { change, manifest }))
+    let change = without_locations(change(admin, &ChangeRequest::Form(&plan), options, operator).await)?;
+    Ok(Json(FormResult { change, manifest: manifest.into_inner() }))
 }
 
-/// Removes `form:LINE: ` from the start of each line, because the user has never seen that file.
-fn without_locations(message: &str) -> String {
+impl Written {
+    /// Fails if a form may not change one of the resources.
+    pub(super) fn into_change(self, resources: &ResourceMap) -> Result<FormChange, ApiError> {
+        for key in &self.delete {
+            check_editable(resources, key)?;
+        }
+        let sources = self.apply.into_iter().map(|object| source_of(object, resources));
+        Ok(FormChange {
+            sources: sources.collect::<Result<_, _>>()?,
+            deleted: self.delete,
+            ..FormChange::default()
+        })
+    }
+}
+
+/// Removes `form:LINE: ` from the errors and the warnings, because the user has never seen that file.
+pub(super) fn without_locations(result: JsonResult<ChangeResult>) -> Result<ChangeResult, ApiError> {
+    let Json(mut change) =
+        result.map_err(|error| ApiError { message: strip_locations(&error.message), ..error })?;
+    for warning in &mut change.warnings {
+        *warning = strip_locations(warning);
+    }
+    Ok(change)
+}
+
+fn strip_locations(message: &str) -> String {
     let lines = message.lines().map(|line| {
         let located = line.strip_prefix(FILE).and_then(|rest| rest.strip_prefix(':')?.split_once(": "));
         located.map_or(line, |(_number, problem)| problem)
@@ -116,18 +133,8 @@ pub(super) fn check_editable(resources: &ResourceMap, key: &ResourceKey) -> Resu
         Source::Files | Source::Api | Source::Environment => "a node's environment variables".to_owned(),
     };
     let name = name_of(key);
-    Err(ApiError::conflict(format!("nothing was changed: {name} comes from {owner}, so change it there")))
-}
-
-/// The store key of a resource of a known kind.
-pub(super) fn key(kind: &str, namespace: &str, name: &str) -> ResourceKey {
-    let known = tollgate_crds::kinds().iter().find(|known| known.kind == kind);
-    ResourceKey {
-        group: known.map(|known| known.group).unwrap_or_default().to_owned(),
-        kind: kind.to_owned(),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-    }
+    Err(ApiError::conflict(format!("nothing was changed: {name} comes from {owner}, so change it there"))
+        .with_code(ErrorCode::ReadOnlyResource))
 }
 
 /// The resource that a form's fields name. `name` may also be `NAMESPACE/NAME`.
@@ -148,7 +155,7 @@ pub(super) fn metadata(ResourceName { namespace, name }: &ResourceName) -> Value
 
 /// Loads a manifest as a form would store it, but without any stored resource.
 pub(super) fn parse_literal(mut object: Value) -> (Vec<Loaded>, Vec<Problem>) {
-    visit_strings("", &mut object, &mut |_, text| *text = escape(text));
+    escape_variables(&mut object);
     tollgate_crds::parse(FILE, &format!("{object:#}\n"), &|_| None)
 }
 
@@ -162,11 +169,7 @@ fn parse_dry_run(name: &str, value: &str) -> Result<ChangeOptions, ParamError> {
 
 /// Turns a manifest into the form in which it is stored.
 fn source_of(mut object: Value, resources: &ResourceMap) -> Result<ResourceSource, ApiError> {
-    let kind = object["kind"].as_str().unwrap_or_default();
-    let namespace = object["metadata"]["namespace"].as_str().unwrap_or(DEFAULT_NAMESPACE);
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    // A kind without a namespace is stored under an empty one.
-    let keys = [key(kind, namespace, name), key(kind, "", name)];
+    let keys = possible_keys(&object);
     for key in &keys {
         check_editable(resources, key)?;
     }
@@ -178,93 +181,6 @@ fn source_of(mut object: Value, resources: &ResourceMap) -> Result<ResourceSourc
     let variable = |name: &str| variables.get(&name.to_owned()).map(|value| (*value).clone());
     let (loaded, problems) = tollgate_crds::parse(FILE, &format!("{object:#}\n"), &variable);
     loaded.first().map(|one| one.source().clone()).ok_or_else(|| rejected(&problems))
-}
-
-/// Escapes the strings that the form has added or changed, so that they stay literal. A string that `stored` already
-/// has in a field of the same name is left alone, so that its variables and escapes keep their meaning.
-fn escape_new_strings(object: &mut Value, stored: Option<&ResourceSource>) {
-    let mut stored_strings = BTreeSet::new();
-    let uses_substitution =
-        |source: &&ResourceSource| source.has_variables() || source.constant_document().is_some();
-    if let Some(mut before) = stored.filter(uses_substitution).and_then(ResourceSource::to_raw_json) {
-        visit_strings("", &mut before, &mut |field, text| {
-            stored_strings.insert((field.to_owned(), text.clone()));
-        });
-    }
-    visit_strings("", object, &mut |field, text| {
-        if text.contains('$') && !stored_strings.contains(&(field.to_owned(), text.clone())) {
-            *text = escape(text);
-        }
-    });
-}
-
-/// Escapes text, so that the substitution of variables gives it back. A lone `$`, as in `$100`, needs no escape.
-fn escape(text: &str) -> String {
-    if text.contains("${") || text.contains("$$") { text.replace('$', "$$") } else { text.to_owned() }
-}
-
-/// Calls `visit` with each string below `value`, and with the name of the field that holds it.
-fn visit_strings(field: &str, value: &mut Value, visit: &mut dyn FnMut(&str, &mut String)) {
-    match value {
-        Value::String(text) => visit(field, text),
-        Value::Array(items) => items.iter_mut().for_each(|item| visit_strings(field, item, visit)),
-        Value::Object(fields) => {
-            fields.iter_mut().for_each(|(name, child)| visit_strings(name, child, visit));
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
-    }
-}
-
-/// The resources as the YAML of a configuration file. Secrets appear as variables, such as `${OPENAI_API_KEY}`.
-fn manifest_of(sources: &[ResourceSource]) -> String {
-    let mut variables = BTreeSet::new();
-    let mut documents = Vec::new();
-    for source in sources {
-        let real = source.to_raw_json().unwrap_or_default();
-        let mut shown = source.redacted(Audience::Admins);
-        let resource = real["metadata"]["name"].as_str().unwrap_or_default();
-        name_secrets("", &mut shown, &real, &mut |field| new_variable(resource, field, &mut variables));
-        documents.push(tollgate_crds::yaml_of(&shown));
-    }
-    documents.join("---\n")
-}
-
-/// Replaces each value that redaction has changed with the variable that `variable` returns for its field.
-fn name_secrets(field: &str, shown: &mut Value, real: &Value, variable: &mut dyn FnMut(&str) -> String) {
-    match shown {
-        Value::Object(fields) => {
-            for (name, child) in fields {
-                name_secrets(name, child, &real[name], variable);
-            }
-        }
-        Value::Array(items) => {
-            for (index, item) in items.iter_mut().enumerate() {
-                name_secrets(field, item, &real[index], variable);
-            }
-        }
-        Value::String(text) if real != text.as_str() => *text = format!("${{{}}}", variable(field)),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
-/// Returns a name that is not in `taken`, such as `OPENAI_API_KEY` for the field `apiKey` of `openai`.
-fn new_variable(resource: &str, field: &str, taken: &mut BTreeSet<String>) -> String {
-    let mut base = String::new();
-    for character in format!("{resource}_{field}").chars() {
-        let starts_word = character.is_ascii_uppercase();
-        let is_leading_digit = base.is_empty() && character.is_ascii_digit();
-        if starts_word || is_leading_digit {
-            base.push('_');
-        }
-        base.push(if character.is_ascii_alphanumeric() { character.to_ascii_uppercase() } else { '_' });
-    }
-    let mut name = base.clone();
-    let mut number = 1;
-    while !taken.insert(name.clone()) {
-        number += 1;
-        name = format!("{base}_{number}");
-    }
-    name
 }
 
 #[cfg(test)]

@@ -14,10 +14,12 @@ mod backend_health;
 mod backends;
 mod backup;
 mod bucket_values;
+mod budget_form;
 mod budget_metrics;
 mod budgets;
 mod capacities;
 mod change;
+mod client_calls;
 mod cluster_health;
 mod cluster_keys;
 mod consensus;
@@ -26,6 +28,7 @@ mod content;
 pub mod doctor;
 mod effects;
 mod explain;
+mod export;
 mod fail_open;
 mod forecast;
 mod forfeits;
@@ -36,10 +39,13 @@ mod incidents;
 mod inventory;
 mod keys;
 mod kubernetes;
+mod limit_budgets;
 mod limits;
 mod listing;
+mod litellm;
 mod local_revocations;
 mod machine_metrics;
+mod manifest_text;
 mod me;
 mod missing_regions;
 pub mod models;
@@ -47,8 +53,10 @@ mod names;
 mod nodes;
 mod offboard;
 mod openapi;
+mod own_requests;
 mod params;
 pub mod port;
+mod price_form;
 pub mod prices;
 mod principal;
 mod providers;
@@ -71,6 +79,7 @@ mod routing;
 mod secrets;
 mod segments;
 mod selection;
+mod sent_manifests;
 mod shared_token;
 mod sign_in;
 mod spending;
@@ -90,14 +99,19 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::state::gateway::Gateway;
 use tollgate_telemetry::metrics::Gauges;
 
+pub use self::client_calls::ClientCalls;
+pub use self::keys::expiry;
 pub use self::limits::ConcurrencyLimits;
+pub use self::providers::preset_names;
 pub use self::shared_token::{SharedToken, UnprotectedAddress, check_address};
+pub use self::spending::request::grouping_names;
 
 /// The backoff after `accept` fails, for example when file descriptors run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -129,6 +143,10 @@ pub struct Admin {
     pub differences: tollgate_kubernetes::DifferenceRequests,
     /// Set by `--prices-from`.
     pub price_imports: Option<prices::Schedule>,
+    /// Set by `--delete-expired-keys`: how long an expired key is kept.
+    pub expired_key_delay: Option<Duration>,
+    /// Set by `--litellm-api`.
+    pub serves_litellm: bool,
     pub client_port: models::ClientPort,
     pub limits: ConcurrencyLimits,
     pub caches: Caches,
@@ -147,15 +165,24 @@ pub struct Caches {
     retirements: retirements::Cache,
 }
 
-/// Serves until the process exits. Blocks, so it needs a dedicated thread.
-pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
+/// Starts the admin thread, which serves until the process exits.
+pub fn start(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<ClientCalls> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let admin = Arc::new(admin);
+    let calls = ClientCalls::new(Arc::clone(&admin), runtime.handle().clone());
+    std::thread::Builder::new().name("admin".to_owned()).spawn(move || serve(&runtime, listener, admin))?;
+    Ok(calls)
+}
+
+fn serve(runtime: &Runtime, listener: std::net::TcpListener, admin: Arc<Admin>) -> std::io::Result<()> {
     let prometheus = admin.prometheus.clone();
     let port = admin.port.clone();
-    let admin = Arc::new(admin);
     let router = router::new(Arc::clone(&admin));
     if let Some(schedule) = admin.price_imports.clone() {
         runtime.spawn(prices::run(Arc::clone(&admin), schedule));
+    }
+    if let Some(delay) = admin.expired_key_delay {
+        runtime.spawn(keys::collection::run(Arc::clone(&admin), delay));
     }
     if let Some(webhook) = admin.gateway.history.webhook.clone() {
         runtime.spawn(retirements::announce(Arc::clone(&admin), webhook));

@@ -15,6 +15,10 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Ledger queries have a separate limit, because they can take minutes and use a lot of memory.
 const MAX_CONCURRENT_QUERIES: usize = 4;
 
+/// Key holders search their own requests through the client port. They have a limit of their own, so that they
+/// cannot keep operators waiting.
+const MAX_OWN_SEARCHES: usize = 2;
+
 /// Sign-ins need no credentials, so further ones are refused instead of queued.
 const MAX_CONCURRENT_SIGN_INS: usize = 128;
 
@@ -22,6 +26,7 @@ const MAX_CONCURRENT_SIGN_INS: usize = 128;
 pub struct ConcurrencyLimits {
     pub(crate) requests: Workers,
     pub(crate) queries: Workers,
+    pub(crate) own_searches: Workers,
     pub(crate) sign_ins: Semaphore,
 }
 
@@ -39,6 +44,7 @@ impl Default for ConcurrencyLimits {
         Self {
             requests: Workers::new(MAX_CONCURRENT_REQUESTS),
             queries: Workers::new(MAX_CONCURRENT_QUERIES),
+            own_searches: Workers::new(MAX_OWN_SEARCHES),
             sign_ins: Semaphore::new(MAX_CONCURRENT_SIGN_INS),
         }
     }
@@ -52,13 +58,16 @@ impl Workers {
     /// Waits for a permit of the caller's own semaphore, and then for one of the common semaphore. A caller's excess
     /// requests wait at the first, so they delay nobody else. The request must hold both permits while it runs.
     pub(crate) async fn acquire(&self, principal: &Principal) -> [Option<OwnedSemaphorePermit>; 2] {
-        let own = match principal.credential {
-            // These credentials do not tell operators apart, so only the common limit applies.
-            Credential::None | Credential::SharedToken => None,
-            Credential::Token { .. } | Credential::Session { .. } => {
-                // These credentials have a verified name, so no claimed name is needed.
-                self.share(principal.audit_name("")).acquire_owned().await.ok()
-            }
+        // The other credentials do not tell operators apart, so only the common limit applies to them.
+        let is_named = matches!(principal.credential, Credential::Token { .. } | Credential::Session { .. });
+        self.acquire_as(is_named.then(|| principal.audit_name(""))).await
+    }
+
+    /// Like `acquire`, for the caller with this name.
+    pub(crate) async fn acquire_as(&self, name: Option<String>) -> [Option<OwnedSemaphorePermit>; 2] {
+        let own = match name {
+            Some(name) => self.share(name).acquire_owned().await.ok(),
+            None => None,
         };
         [own, Arc::clone(&self.all).acquire_owned().await.ok()]
     }

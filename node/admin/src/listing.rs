@@ -100,6 +100,10 @@ impl Listing {
         }
     }
 
+    pub(super) const fn is_first_page(&self) -> bool {
+        self.after.is_none() && self.page == 1
+    }
+
     /// Whether an entry's text contains all search words. `text` is called only if there are any.
     pub(super) fn matches_search(&self, text: impl FnOnce() -> String) -> bool {
         if self.words.is_empty() {

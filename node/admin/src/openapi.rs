@@ -1,23 +1,33 @@
 //! Generates the OpenAPI 3.1 document and the plain-text index from the route table.
 
+use std::collections::BTreeSet;
+
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tollgate_admin_types::error::ErrorResponse;
 
 use super::params::{Parameter, Values};
 use super::reply::{Content, JSON};
 use super::route::{Access, Route};
 
+const SCHEMAS: &str = "/components/schemas";
+/// Where the schemas of requests are until they have their final names.
+const REQUEST_SCHEMAS: &str = "/requests";
+
 /// An OpenAPI 3.1 document.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct OpenApi {
     openapi: &'static str,
+    #[schemars(with = "Map<String, Value>")]
     info: Value,
+    #[schemars(with = "Map<String, Value>")]
     paths: Value,
+    #[schemars(with = "Map<String, Value>")]
     components: Value,
+    #[schemars(with = "Vec<Map<String, Value>>")]
     security: Value,
 }
 
@@ -38,10 +48,12 @@ pub(super) fn index(routes: &[Route]) -> String {
 }
 
 pub(super) fn document(routes: &[Route]) -> OpenApi {
-    let settings = SchemaSettings::draft2020_12()
-        .with(|settings| settings.definitions_path = "/components/schemas".into());
+    let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS.into());
     let mut generators = Generators {
-        request: settings.clone().with(|settings| settings.inline_subschemas = true).into_generator(),
+        request: settings
+            .clone()
+            .with(|settings| settings.definitions_path = REQUEST_SCHEMAS.into())
+            .into_generator(),
         response: settings
             .for_serialize()
             .with_transform(RecursiveTransform(remove_default))
@@ -55,7 +67,8 @@ pub(super) fn document(routes: &[Route]) -> OpenApi {
     let description = "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`.";
     let token = json!({"type": "http", "scheme": "bearer", "description": description});
     // `true` applies the generator's transforms, which remove the defaults, to these schemas too.
-    let schemas = generators.response.take_definitions(true);
+    let mut schemas = generators.response.take_definitions(true);
+    add_request_schemas(generators.request.take_definitions(true), &mut schemas, &mut paths);
     OpenApi {
         openapi: "3.1.0",
         info: json!({"title": "Tollgate admin API", "version": env!("CARGO_PKG_VERSION")}),
@@ -65,13 +78,39 @@ pub(super) fn document(routes: &[Route]) -> OpenApi {
     }
 }
 
+/// Moves the schemas of requests among those of responses. One whose name is taken gets the suffix `Input`.
+fn add_request_schemas(requests: Map<String, Value>, schemas: &mut Map<String, Value>, paths: &mut Value) {
+    let taken: BTreeSet<String> = schemas.keys().cloned().collect();
+    let renamed = |name: &str| if taken.contains(name) { format!("{name}Input") } else { name.to_owned() };
+    for (name, mut schema) in requests {
+        move_references(&mut schema, &renamed);
+        schemas.insert(renamed(&name), schema);
+    }
+    move_references(paths, &renamed);
+}
+
+fn move_references(value: &mut Value, renamed: &dyn Fn(&str) -> String) {
+    let reference = value.get("$ref").and_then(Value::as_str);
+    if let Some(name) =
+        reference.and_then(|path| path.strip_prefix('#')?.strip_prefix(REQUEST_SCHEMAS)?.strip_prefix('/'))
+    {
+        value["$ref"] = format!("#{SCHEMAS}/{}", renamed(name)).into();
+    }
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(|field| move_references(field, renamed)),
+        Value::Array(items) => items.iter_mut().for_each(|item| move_references(item, renamed)),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
 /// The defaults of a response exist only so that the CLI can read older nodes. They say nothing about this node.
 fn remove_default(schema: &mut Schema) {
     schema.remove("default");
 }
 
 fn operation(route: &Route, generators: &mut Generators) -> Value {
-    let mut operation = json!({"summary": route.summary, "parameters": parameters(route)});
+    let mut operation =
+        json!({"operationId": route.name, "summary": route.summary, "parameters": parameters(route)});
     for content in &route.body {
         operation["requestBody"]["required"] = json!(true);
         add_content(&mut operation["requestBody"], content, &mut generators.request);

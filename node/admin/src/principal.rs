@@ -1,7 +1,7 @@
 //! Authenticates a caller of the admin API, and determines its role and scope. A caller's *scope* is the data that they
 //! may see: their team's for a team admin, and their own for a member.
 
-use http::{Method, Request, header};
+use http::{HeaderMap, Method, Request, header};
 use tollgate_admin_types::error::ApiError;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
@@ -55,6 +55,17 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
     let principal = identify(admin, request)?;
     principal.check_active(&admin.gateway.config.latest())?;
     Ok(principal)
+}
+
+/// Whether the request has the shared token, or a bearer token that decides who the caller is.
+pub(super) fn has_bearer_token(admin: &Admin, headers: &HeaderMap) -> bool {
+    let finder = CredentialFinder { headers, query: "" };
+    let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
+    // A token for model requests is the client port's own.
+    let bearer = bearer.filter(|text| !text.starts_with(TokenKind::Model.prefix()));
+    admin.token.as_ref().is_some_and(|token| token.is_in(headers))
+        || bearer
+            .is_some_and(|text| authenticate_bearer(admin, &admin.gateway.config.latest(), text).is_some())
 }
 
 /// Tries the shared token, a bearer token, and the session cookie, in this order. A caller with none of them is an

@@ -20,6 +20,7 @@ use tollgate_logs::pseudonym::{Person, Pseudonymizer};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::admin_request::AdminRequest;
+use super::keys::erasure;
 use super::reply::{Json, JsonResult};
 use super::{missing_regions, requests};
 
@@ -33,7 +34,7 @@ const OUT_OF_SCOPE: [&str; 11] = [
     "content that was copied to --content-export",
     "access logs, traces, scraped metrics, and alerts",
     "the audit log, and the log of budget adjustments",
-    "Consumer resources, and Budgets and AdminTokens that name the person",
+    "the names in Consumer resources, their earlier revisions, and Budgets and AdminTokens that name the person",
     "the stored keys of budget buckets until their window ends, and batches that are running",
     "the Raft log, snapshots and journals, until the nodes replace them",
     "the incidents that release 0.2.0 recorded for an end user",
@@ -95,6 +96,10 @@ pub(super) async fn pseudonymize(
         incidents = Some(change_files(history, &person, &mut missed)?);
         logs = Some(change_logs(history, &person, &mut missed)?);
         store_erasure(history, &person, asked_ms, &mut missed);
+        if let Err(error) = erasure::erase(&admin, &configured, &pseudonyms.keys().collect::<Vec<_>>()).await
+        {
+            missed.unreached.push(format!("the metadata of keys: {}", error.message));
+        }
     }
 
     // The nodes report only counts, not which name matched. If they changed something and no name has matched

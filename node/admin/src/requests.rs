@@ -61,7 +61,7 @@ pub(super) async fn list(
         search.filters.push((field.to_string(), pattern));
     }
 
-    let mut list = fill_page(search, |search| search_cluster(&admin.gateway.history, search))?;
+    let mut list = self::search(&admin.gateway.history, search)?;
     let messages = list.requests.iter_mut().flat_map(|NodeRequest { request, .. }| {
         request
             .failed_attempts
@@ -71,6 +71,11 @@ pub(super) async fn list(
     });
     quoted_errors::hide(&admin, &principal, &operator, messages);
     Ok(Json(list))
+}
+
+/// Returns one page of the requests of all nodes. Blocks.
+pub(super) fn search(history: &History, search: Search) -> Result<RequestList, ApiError> {
+    fill_page(search, |search| search_cluster(history, search))
 }
 
 /// Returns one page. A node of an earlier release ignores the minimums of duration and cost, so they are applied here
@@ -200,7 +205,7 @@ fn parse_cursor(text: &str) -> Option<Position> {
     Some((time_ms.parse().ok()?, request_id.to_owned()))
 }
 
-fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
+pub(super) fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
     let pairs = pairs(query);
     let now = params::now(&pairs)?;
     let mut search = Search { limit: DEFAULT_LIMIT, ..Search::default() };

@@ -12,6 +12,7 @@ use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::resources::{
     ChangeResult, ConfigProblem, Location, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE, is_kind,
 };
+use tollgate_admin_types::schemas::Manifest;
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::ActiveConfig;
 use tollgate_config::edit::EditScope;
@@ -58,8 +59,7 @@ pub(super) const DIFF_PARAMETERS: [Parameter; 2] = [
 
 /// The accepted request bodies.
 pub(super) fn manifests() -> [Content; 4] {
-    let [yaml, x_yaml, json] =
-        ["application/yaml", "application/x-yaml", JSON].map(Content::of::<Map<String, Value>>);
+    let [yaml, x_yaml, json] = ["application/yaml", "application/x-yaml", JSON].map(Content::of::<Manifest>);
     [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN_MEDIA_TYPE)]
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn put(
     let options = options(uri.query())?;
     let manifests = read(body, uri.query()).await?;
     if principal.credential == Credential::None
-        && manifests.load()?.loaded.iter().any(|one| one.kind == "SignIn")
+        && manifests.load(&admin.store.view().resources)?.loaded.iter().any(|one| one.kind == "SignIn")
     {
         return Err(ApiError::unprocessable(
             "nothing was changed: a SignIn closes the admin API to requests without credentials, so a mistake would \
@@ -105,7 +105,13 @@ pub(super) async fn delete_listed(
     AdminRequest { admin, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
-    let keys = read(body, uri.query()).await?.load()?.loaded.iter().map(key_of).collect();
+    let keys = read(body, uri.query())
+        .await?
+        .load(&admin.store.view().resources)?
+        .loaded
+        .iter()
+        .map(key_of)
+        .collect();
     change(&admin, &ChangeRequest::Delete(keys), options, &operator).await
 }
 

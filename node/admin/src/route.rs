@@ -12,6 +12,8 @@ use super::reply::{Content, Reply};
 
 /// One operation: a method on a path.
 pub(super) struct Route {
+    /// The `operationId`, after which generated clients name their methods.
+    pub(super) name: &'static str,
     pub(super) method: Method,
     /// With parameters in braces, as in `/v1/nodes/{id}/forget`.
     pub(super) path: &'static str,
@@ -58,6 +60,7 @@ pub(super) enum Kind {
 impl Route {
     /// The response schemas come from the handler's return type.
     pub(super) fn new<R: Reply + 'static, F: Future<Output = R> + Send + 'static>(
+        name: &'static str,
         method: Method,
         path: &'static str,
         access: Access,
@@ -65,6 +68,7 @@ impl Route {
         summary: &'static str,
     ) -> Self {
         Self {
+            name,
             method,
             path,
             summary,
@@ -76,6 +80,16 @@ impl Route {
             responses: R::responses(),
             handler: Box::new(move |request| handler(request).map(R::into_response).boxed()),
         }
+    }
+
+    /// A route that the OpenAPI document does not have.
+    pub(super) fn unlisted<R: Reply + 'static, F: Future<Output = R> + Send + 'static>(
+        method: Method,
+        path: &'static str,
+        access: Access,
+        handler: fn(AdminRequest) -> F,
+    ) -> Self {
+        Self::new("", method, path, access, handler, "")
     }
 
     pub(super) fn kind(self, kind: Kind) -> Self {

@@ -31,14 +31,17 @@ const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(30);
 type PathParameters = Result<RawPathParams, RawPathParamsRejection>;
 
 pub(super) fn new(admin: Arc<Admin>) -> Router {
-    let router = ROUTES.iter().fold(Router::new(), |router, route| {
+    of(&ROUTES).fallback(unmatched).method_not_allowed_fallback(unmatched).with_state(admin)
+}
+
+pub(super) fn of(routes: &'static [Route]) -> Router<Arc<Admin>> {
+    routes.iter().fold(Router::new(), |router, route| {
         let method = MethodFilter::try_from(route.method.clone()).expect("routes use standard methods");
         let handler = move |State(admin): State<Arc<Admin>>, path: PathParameters, request: Request| async move {
             dispatch(admin, route, path, request).await.unwrap_or_else(ApiError::into_response)
         };
         router.route(route.path, on(method, handler))
-    });
-    router.fallback(unmatched).method_not_allowed_fallback(unmatched).with_state(admin)
+    })
 }
 
 /// Responds to one request from the client at `peer`.

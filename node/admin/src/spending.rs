@@ -2,7 +2,7 @@
 
 mod focus;
 mod lines;
-mod request;
+pub(crate) mod request;
 
 use axum::response::Response;
 use http::{HeaderValue, StatusCode};

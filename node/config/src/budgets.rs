@@ -8,7 +8,7 @@
 //! format* is a version number that rises once all nodes support it. It determines which kinds of budgets may be
 //! stored.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,16 +16,14 @@ use tollgate_cluster::member::Member;
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::state::{Applied, Proposal, State};
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::{BudgetTable, CompiledBudget};
-use tollgate_ratelimit::budget::Budget;
+use tollgate_crds::{BudgetTable, CompiledBudget, Snapshot};
 use tollgate_ratelimit::quota_state::outcome::Outcome;
 use tollgate_ratelimit::quota_state::regions::RegionCommand;
-use tollgate_ratelimit::time::Timestamp;
-use tollgate_ratelimit::window::{self, Fixed, Period, Window};
 use tollgate_ratelimit::{Command, QuotaState};
 use tollgate_runtime::ticks::next_tick;
 
-use super::{ActiveConfig, Config};
+use super::calendars::Calendars;
+use super::{ActiveConfig, Config, key_budgets};
 
 /// Interval between checks whether this node has become the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -90,6 +88,8 @@ struct Reconciler {
     last_pass: Option<Pass>,
     /// The budgets that the last pass retired. The next pass checks them again, because they may be ready for deletion.
     retired: Vec<String>,
+    /// The obsolete budgets whose key is deleted too. Their spend no longer matters, and there may be very many.
+    of_deleted_keys: BTreeSet<String>,
 }
 
 /// A successful reconciliation.
@@ -145,7 +145,14 @@ impl Reconciler {
         }
         let (min_revision, supported) =
             member.node.replica().with_state(|state| (state.resources().revision(), Supported::of(state)));
-        Some(Self { term, supported, min_revision, last_pass: None, retired: Vec::new() })
+        Some(Self {
+            term,
+            supported,
+            min_revision,
+            last_pass: None,
+            retired: Vec::new(),
+            of_deleted_keys: BTreeSet::new(),
+        })
     }
 
     /// Runs one pass: retires or deletes the obsolete budgets, then creates or updates the configured ones.
@@ -164,6 +171,7 @@ impl Reconciler {
         let resynced_at = scope.resynced_at();
         let to_update = scope.configured_budgets(configured);
         let obsolete = scope.into_obsolete_names(configured, member);
+        self.find_deleted_keys(&obsolete, snapshot);
 
         // The number of obsolete budgets that must go so that all configured ones fit within the max number of budgets.
         let surplus = (configured.all().len() + obsolete.len()).saturating_sub(max);
@@ -198,6 +206,16 @@ impl Reconciler {
         Some(Scope::Changed { names, resynced_at: last.resynced_at })
     }
 
+    /// Updates `of_deleted_keys`. A retired budget no longer says whose it was, so the last pass is asked.
+    fn find_deleted_keys(&mut self, obsolete: &[String], snapshot: &Snapshot) {
+        let was_of_key = |name: &String| {
+            let earlier = self.last_pass.as_ref().and_then(|last| last.budgets.get(name));
+            earlier.is_some_and(|budget| key_budgets::is_of_deleted_key(budget, &snapshot.consumers))
+        };
+        let found = obsolete.iter().filter(|name| self.of_deleted_keys.contains(*name) || was_of_key(name));
+        self.of_deleted_keys = found.cloned().collect();
+    }
+
     /// Retires each obsolete budget or, if it is already retired, deletes it once its spend no longer matters. The
     /// first `surplus` budgets do not wait for that, to stay within the max number of budgets.
     async fn retire_or_delete(
@@ -208,7 +226,14 @@ impl Reconciler {
     ) -> Result<(), WriteFailed> {
         for chunk in names.chunks(CHUNK_BUDGETS) {
             let commands: Vec<Command> = member.node.replica().with_state(|state| {
-                chunk.iter().filter_map(|name| state.quota().reconcile_obsolete(name, &mut surplus)).collect()
+                let reconcile = |name: &String| {
+                    if self.of_deleted_keys.contains(name) {
+                        surplus = surplus.saturating_sub(1);
+                        return state.quota().reconcile_obsolete(name, &mut 1);
+                    }
+                    state.quota().reconcile_obsolete(name, &mut surplus)
+                };
+                chunk.iter().filter_map(reconcile).collect()
             });
             // For an obsolete budget, `SetBudget` is the command that retires it.
             let retired = commands.iter().filter(|command| matches!(command, Command::SetBudget(_)));
@@ -308,31 +333,6 @@ impl Scope {
     }
 }
 
-/// A cache of the upcoming window boundaries for each period and time zone that budgets use.
-struct Calendars {
-    now: Timestamp,
-    /// The value is `None` for an unknown time zone.
-    known: BTreeMap<(Period, String), Option<Vec<Timestamp>>>,
-}
-
-impl Calendars {
-    const fn new(now: Timestamp) -> Self {
-        Self { now, known: BTreeMap::new() }
-    }
-
-    /// Returns the budget with its boundaries, unless its time zone is unknown.
-    fn with_boundaries(&mut self, budget: &Budget) -> Option<Budget> {
-        let mut budget = budget.clone();
-        if let Window::Fixed(Fixed { every, zone, boundaries }) = &mut budget.window {
-            let count = every.stored_boundaries();
-            let known = self.known.entry((*every, zone.clone()));
-            *boundaries =
-                known.or_insert_with(|| window::upcoming(*every, zone, self.now, count).ok()).clone()?;
-        }
-        Some(budget)
-    }
-}
-
 /// The command that updates a budget's regional reserves, if they differ or the budget comes back from retirement. It
 /// must follow the budget's own commands.
 fn reserve_command(compiled: &CompiledBudget, quota_state: &QuotaState) -> Option<Command> {
@@ -422,6 +422,8 @@ fn budget_name(command: &Command) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use tollgate_ratelimit::time::Timestamp;
+
     use super::*;
 
     const NOW: Timestamp = Timestamp(1_800_000_000_000);

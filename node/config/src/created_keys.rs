@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tollgate_crds::{KeySuccessors, Loaded, Problem, ResourceSource};
+use tollgate_crds::{KeySuccessors, Loaded, Problem, ResourceSource, Role, escape_variables};
 
 use super::edit::ApplyRequest;
 use super::entry::{ResourceMap, key_of};
@@ -34,10 +34,16 @@ pub struct KeyOrigin {
     /// The key that it has replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
-    /// Whether somebody other than its owner has set its expiry. The owner then cannot get around that by deleting the
-    /// key and adding it again.
+    /// Whether somebody other than its owner has set its expiry or suspended it. The owner then cannot get around that
+    /// by deleting the key and adding it again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_ended: bool,
+    /// The role that has suspended it, unless that is an admin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended_by: Option<Role>,
+    /// The period of its budget, as a caller of LiteLLM's API has written it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budget_duration: Option<String>,
 }
 
 /// A Consumer's manifest, for editing its keys.
@@ -98,6 +104,14 @@ impl ConsumerManifest {
 
     pub fn key(&self, name: &str) -> Option<&Value> {
         self.keys.iter().find(|key| key["name"] == name)
+    }
+
+    /// The value to write into this manifest, so that a `$` in it starts no variable.
+    pub fn literal(&self, mut value: Value) -> Value {
+        if self.source.substitutes() {
+            escape_variables(&mut value);
+        }
+        value
     }
 
     /// Sets an annotation. An empty value removes it.

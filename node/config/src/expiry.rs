@@ -41,7 +41,8 @@ pub fn expiring_soon(snapshot: &Snapshot) -> Vec<Expiry> {
 
 /// Expired certificates are included, because listeners still present them to clients.
 fn expiring_soon_at(snapshot: &Snapshot, now_s: i64) -> Vec<Expiry> {
-    let keys = snapshot.consumers.keys().filter_map(|record| {
+    // A key with an ID belongs to a program, which may create a short-lived one for each task.
+    let keys = snapshot.consumers.keys().filter(|record| record.id().is_none()).filter_map(|record| {
         let at_s = i64::try_from(record.not_after_s?).ok()?;
         (at_s > now_s).then(|| Expiry { at_s, subject: format!("key {}", record.key) })
     });

@@ -15,6 +15,7 @@
 mod audit;
 pub mod batches;
 pub mod budgets;
+mod calendars;
 pub mod clusters;
 pub mod created_keys;
 mod debounce;
@@ -32,7 +33,9 @@ mod file_source;
 mod files;
 mod hold;
 mod identities;
+pub mod key_budgets;
 mod lifted;
+pub mod litellm_fields;
 mod local_file;
 mod local_objects;
 pub mod mcp_servers;
@@ -98,14 +101,17 @@ pub struct ActiveConfig {
 }
 
 impl ActiveConfig {
-    /// Checks that the user of an authenticated client was not offboarded. For an API key, also checks that the
-    /// identity provider has confirmed the user recently enough. `is_personal` tells whether a Consumer holds its
-    /// user's personal keys. Such a key is refused even if its user has never been confirmed.
-    pub fn check_user(
+    /// Checks that the user of an authenticated client was not offboarded. For an API key, also checks that it is not
+    /// suspended, and that the identity provider has confirmed the user recently enough. `is_personal` tells whether a
+    /// Consumer holds its user's personal keys. Such a key is refused even if its user has never been confirmed.
+    pub fn check_active(
         &self,
-        KeyRecord { consumer, key, .. }: &KeyRecord,
+        KeyRecord { consumer, key, is_suspended, .. }: &KeyRecord,
         is_personal: fn(&Consumer) -> bool,
     ) -> Result<(), people::Inactive> {
+        if *is_suspended {
+            return Err(people::Inactive::Suspended);
+        }
         let Some(user) = &consumer.user else { return Ok(()) };
         self.people.check_user(user)?;
         // The key's name is empty if the client did not use an API key.

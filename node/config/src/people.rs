@@ -37,7 +37,7 @@ struct Event {
     undone: bool,
 }
 
-/// Why a user's credential is refused, although it is genuine.
+/// Why a credential is refused, although it is genuine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Inactive {
     #[error("the user was offboarded")]
@@ -49,6 +49,8 @@ pub enum Inactive {
          `tollgate login`"
     )]
     Lapsed,
+    #[error("the API key is suspended")]
+    Suspended,
 }
 
 impl People {

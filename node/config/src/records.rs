@@ -40,7 +40,7 @@ impl Record {
     }
 
     /// The kind of fact that is stored under this key, if any.
-    pub(crate) fn of(key: &ResourceKey) -> Option<Self> {
+    pub fn of(key: &ResourceKey) -> Option<Self> {
         let all = [Self::DeletedKey, Self::Offboarded, Self::Confirmed, Self::DisabledBackend];
         all.into_iter().find(|kind| {
             key.kind == "Secret" && key.namespace == "default" && key.name.starts_with(kind.prefix())

@@ -68,3 +68,14 @@ pub fn retain(resources: &mut ResourceMap, is_kept: impl Fn(&ResourceKey, &Arc<S
 pub fn is_numerous(key: &ResourceKey) -> bool {
     NUMEROUS.contains(&(&key.group, &key.kind))
 }
+
+/// The store key of a resource of a known kind.
+pub fn key(kind: &str, namespace: &str, name: &str) -> ResourceKey {
+    let known = tollgate_crds::kinds().iter().find(|known| known.kind == kind);
+    ResourceKey {
+        group: known.map(|known| known.group).unwrap_or_default().to_owned(),
+        kind: kind.to_owned(),
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    }
+}

@@ -31,8 +31,8 @@ struct Credential {
     not_after: Value,
 }
 
-/// Names the keys and tokens of `restored` that `newer` has revoked or given another expiry, and the users whom it has
-/// offboarded.
+/// Names the keys and tokens of `restored` that `newer` has revoked, suspended or given another expiry, and the users
+/// whom it has offboarded.
 pub fn credentials(restored: &Backup, newer: &Backup) -> Result<Vec<String>, Unreadable> {
     let restored = read(restored)?;
     let newer = read(newer)?;
@@ -68,12 +68,12 @@ fn read(backup: &Backup) -> Result<ResourceMap, Unreadable> {
     Ok(resources)
 }
 
-/// The keys and tokens that are not revoked, by their hash or the Secret that holds them.
+/// The keys and tokens that are neither revoked nor suspended, by their hash or the Secret that holds them.
 fn valid_credentials(resources: &ResourceMap) -> BTreeMap<String, Credential> {
     let spec_of = |key: &ResourceKey| active(resources, key).map(|loaded| loaded.to_json()["spec"].clone());
     let mut all = BTreeMap::new();
     for (key, _) in of_kind(resources, CONSUMER) {
-        for api_key in api_keys(&spec_of(key).unwrap_or_default()) {
+        for api_key in api_keys(&spec_of(key).unwrap_or_default()).filter(|one| one["suspended"] != true) {
             let short_name = api_key["name"].as_str().unwrap_or_default();
             let name = format!("key {}/{}/{short_name}", key.namespace, key.name);
             all.insert(

@@ -30,7 +30,7 @@ pub(crate) fn secret_name(hash: &str) -> String {
 }
 
 /// Whether the resource may revoke a key.
-pub(crate) fn is_revocation(key: &ResourceKey) -> bool {
+pub fn is_revocation(key: &ResourceKey) -> bool {
     key.kind == "Secret" && key.name.starts_with(PREFIX)
 }
 

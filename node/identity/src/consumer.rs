@@ -54,3 +54,8 @@ impl Consumer {
 pub fn key_name<'k>(consumer: &str, key: Option<&'k str>) -> Option<&'k str> {
     key?.strip_prefix(consumer)?.strip_prefix('/')
 }
+
+/// Whether an API key can have this name.
+pub fn is_key_name(text: &str) -> bool {
+    person::is_label(&text.to_ascii_lowercase().replace('_', "-"))
+}

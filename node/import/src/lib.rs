@@ -51,6 +51,8 @@ use self::manifests::Manifests;
 use self::report::Report;
 use self::variables::{UNSET, Variables};
 
+pub use self::limits::{calendar_period, parse_seconds};
+
 /// Reads a text file.
 pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<String>;
 

@@ -169,23 +169,10 @@ pub(super) fn write(import: &mut Import<'_>, scope: &Scope, suffix: &str, mut sp
 /// The window for a duration such as `30d` or `weekly` (`litellm_core_utils/duration_parser.py`). Exactly one calendar
 /// unit becomes a calendar window, and any other duration a rolling one.
 fn parse_window(duration: &str) -> Window {
-    let calendar = |period: &str| Window { spec: json!({"every": period}), difference: None };
-    let duration = duration.trim().to_ascii_lowercase();
-    let seconds = match &*duration {
-        "12mo" => return calendar("year"),
-        "hourly" => Some(HOUR_S),
-        "daily" => Some(DAY_S),
-        "weekly" => Some(WEEK_S),
-        "monthly" => Some(MONTH_S),
-        other => parse_seconds(other),
-    };
-    match seconds {
-        Some(1) => calendar("second"),
-        Some(MINUTE_S) => calendar("minute"),
-        Some(HOUR_S) => calendar("hour"),
-        Some(DAY_S) => calendar("day"),
-        Some(WEEK_S) => calendar("week"),
-        Some(MONTH_S) => calendar("month"),
+    if let Some(period) = calendar_period(duration) {
+        return Window { spec: json!({"every": period}), difference: None };
+    }
+    match parse_seconds(duration) {
         None | Some(0) => Window {
             spec: json!({"every": "day"}),
             difference: Some("The duration is not valid, so the budget resets daily, as in LiteLLM"),
@@ -199,8 +186,23 @@ fn parse_window(duration: &str) -> Window {
     }
 }
 
+/// The `every` of a Budget's window, if the duration is exactly one calendar unit.
+pub fn calendar_period(duration: &str) -> Option<&'static str> {
+    Some(match (&*duration.trim().to_ascii_lowercase(), parse_seconds(duration)) {
+        ("12mo", _) => "year",
+        ("monthly", _) | (_, Some(MONTH_S)) => "month",
+        ("weekly", _) | (_, Some(WEEK_S)) => "week",
+        ("daily", _) | (_, Some(DAY_S)) => "day",
+        ("hourly", _) | (_, Some(HOUR_S)) => "hour",
+        (_, Some(MINUTE_S)) => "minute",
+        (_, Some(1)) => "second",
+        _ => return None,
+    })
+}
+
 /// Parses a number and a unit, such as `90m` or `2mo`.
-fn parse_seconds(duration: &str) -> Option<u64> {
+pub fn parse_seconds(duration: &str) -> Option<u64> {
+    let duration = duration.trim().to_ascii_lowercase();
     let (digits, unit) = duration.split_at(duration.find(|letter: char| !letter.is_ascii_digit())?);
     let unit_s = match unit.chars().next()? {
         'm' if unit.starts_with("mo") => MONTH_S,

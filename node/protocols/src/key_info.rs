@@ -1,18 +1,21 @@
-//! Serves `/key/info`: the budgets that apply to the caller's model calls, with the caller's own buckets.
+//! Serves `/key/info`: the budgets that apply to the caller's model calls, with the caller's own buckets. `/user/info`
+//! and `/team/info` show a part of them in LiteLLM's shape.
 //!
 //! The caller is authenticated for each rule as a model call would be. Buckets are then found as for a call to each of
 //! the rule's models and backends, so only buckets that the caller could spend from are ever read.
 //!
 //! A *grant* is the result of one such authentication: the caller, and the rules that it may use.
 
+pub mod litellm;
+
 use std::collections::BTreeMap;
 
 use http::{HeaderValue, Method, Response, header};
 use serde::Serialize;
-use serde_json::Number;
+use serde_json::{Number, Value};
 use tollgate_api::error::Malformed;
 use tollgate_cluster::member::Member;
-use tollgate_crds::{BudgetRequest, CompiledBudget, ReservationMode, Rule};
+use tollgate_crds::{BudgetRequest, CompiledBudget, KeyRecord, ReservationMode, Rule};
 use tollgate_identity::consumer::key_name;
 use tollgate_ratelimit::budget::{Enforcement, Key};
 use tollgate_ratelimit::money::format_usd;
@@ -22,6 +25,7 @@ use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::json;
+use tollgate_pipeline::call::caller::Caller;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress, MAX_MODEL_BYTES};
 use tollgate_pipeline::driver::{Authorized, Wanted, named_model};
@@ -34,7 +38,15 @@ const ANY_MODEL: &str = "*";
 /// The request path to assume for budgets that match on the path.
 const CHAT_PATH: &str = "/v1/chat/completions";
 
-/// The response body.
+/// Whom a caller asks about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    Key,
+    User,
+    Team,
+}
+
+/// The response body of `/key/info`.
 #[derive(Serialize)]
 struct KeyInfo<'a> {
     consumer: Option<&'a str>,
@@ -42,7 +54,9 @@ struct KeyInfo<'a> {
     organization: Option<&'a str>,
     team: Option<&'a str>,
     user: Option<&'a str>,
-    budgets: Vec<BucketInfo>,
+    budgets: &'a [BucketInfo],
+    /// The same for programs that were written for LiteLLM.
+    info: Value,
 }
 
 /// One of the caller's buckets. Amounts of money are in dollars.
@@ -60,6 +74,9 @@ struct BucketInfo {
     left: Option<Number>,
     /// When the whole limit is available again, in RFC 3339. Null if it never is.
     resets_at: Option<String>,
+    /// Set for an enforced budget of money whose spend is known.
+    #[serde(skip)]
+    cost: Option<litellm::CostBucket>,
 }
 
 /// The `/key/info` request, with one of its grants.
@@ -73,6 +90,7 @@ struct Lookup<'a> {
 pub async fn serve(
     ingress: Ingress<'_>,
     incoming: Incoming,
+    subject: Subject,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let mut call = Call::new(ingress, incoming, Kind::Lookup);
@@ -87,20 +105,53 @@ pub async fn serve(
         add_buckets(ingress, &call, grant, &mut buckets);
     }
 
-    let caller = grants.iter().map(Authorized::caller).find(|one| one.consumer.authenticated().is_some());
+    let budgets: Vec<BucketInfo> = buckets.into_values().collect();
+    let caller = authenticated(&grants);
     let consumer = caller.and_then(|caller| caller.consumer.authenticated());
-    let info = KeyInfo {
-        consumer: consumer.map(|consumer| &*consumer.full_name),
-        key: caller.and_then(|caller| key_name(caller.consumer.name(), caller.api_key.as_deref())),
-        organization: consumer.and_then(|consumer| consumer.organization.as_deref()),
-        team: consumer.and_then(|consumer| consumer.team.as_deref()),
-        user: consumer.and_then(|consumer| consumer.user.as_deref()),
-        budgets: buckets.into_values().collect(),
+    let reader = litellm::Reader {
+        config: ingress.config,
+        consumer: consumer.map(|consumer| &**consumer),
+        key: caller.and_then(|caller| ingress.config.snapshot.consumers.key(caller.api_key.as_deref()?)),
+        buckets: budgets.iter().filter_map(|bucket| bucket.cost.as_ref()).collect(),
+    };
+    reader.check_asks_about_self(subject, call.uri.query().unwrap_or_default())?;
+    let body = match subject {
+        Subject::Key => serde_json::to_vec(&KeyInfo {
+            consumer: consumer.map(|consumer| &*consumer.full_name),
+            key: caller.and_then(|caller| key_name(caller.consumer.name(), caller.api_key.as_deref())),
+            organization: consumer.and_then(|consumer| consumer.organization.as_deref()),
+            team: consumer.and_then(|consumer| consumer.team.as_deref()),
+            user: consumer.and_then(|consumer| consumer.user.as_deref()),
+            budgets: &budgets,
+            info: reader.key_info(),
+        }),
+        Subject::User => serde_json::to_vec(&reader.user_info()),
+        Subject::Team => serde_json::to_vec(&reader.team_info()?),
     };
 
-    let mut response = json(serde_json::to_vec(&info).expect("the response is plain JSON").into());
+    let mut response = json(body.expect("the response is plain JSON").into());
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
+}
+
+/// Authenticates a request like `/key/info`, which must have a Consumer's API key. Returns that key, and the query
+/// without any credential.
+pub async fn holder(
+    ingress: Ingress<'_>,
+    incoming: Incoming,
+    context: &mut RequestContext,
+) -> Result<(KeyRecord, String), Refusal> {
+    let mut call = Call::new(ingress, incoming, Kind::Lookup);
+    let grants = ingress.grants(&mut call, Wanted::ALL, context).await?;
+    let key = authenticated(&grants)
+        .and_then(|caller| ingress.config.snapshot.consumers.key(caller.api_key.as_deref()?));
+    let reason = "only the holder of a Consumer's API key can list their requests".to_owned();
+    let key = key.ok_or(Refusal::Denied { reason, client: None })?;
+    Ok((key.clone(), grants[0].call().uri.query().unwrap_or_default().to_owned()))
+}
+
+fn authenticated(grants: &[Authorized]) -> Option<&Caller> {
+    grants.iter().map(Authorized::caller).find(|one| one.consumer.authenticated().is_some())
 }
 
 /// Adds the buckets that requests through the grant's rules are charged to, by budget name and key.
@@ -189,23 +240,20 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
             Some(amount.into())
         }
     };
+    let is_enforced = budget.enforcement != Enforcement::Shadow;
+    let resets_at = known.and_then(|budget_status| budget_status.resets_at(clock::unix_ms()));
     BucketInfo {
         budget: budget.name.clone(),
         r#for: Key(key.into()).describe(&budget.per),
         models: compiled.model_patterns().cloned().collect(),
         unit: budget_headers::unit_name(&budget.unit).to_owned(),
-        is_enforced: budget.enforcement != Enforcement::Shadow,
+        is_enforced,
         limit: number(budget_status.map_or(budget.limit, |budget_status| budget_status.limit)),
         spent: known.and_then(|budget_status| number(budget_status.spent)),
         left: known.and_then(|budget_status| number(budget_status.left())),
-        resets_at: known.and_then(|budget_status| budget_status.until_ms).and_then(reset_time),
+        resets_at: resets_at.clone(),
+        cost: known
+            .filter(|_| is_enforced && budget.unit == Unit::Cost)
+            .map(|status| litellm::CostBucket::new(compiled, status, resets_at)),
     }
-}
-
-/// The time `until_ms` from now, in RFC 3339. Windows end on whole seconds, so rounding to the nearest second hides
-/// the time that has passed since `until_ms` was computed.
-fn reset_time(until_ms: u64) -> Option<String> {
-    let at_ms = clock::unix_ms().checked_add(until_ms)?;
-    let seconds = i64::try_from(at_ms.checked_add(500)? / 1_000).ok()?;
-    Some(jiff::Timestamp::from_second(seconds).ok()?.to_string())
 }

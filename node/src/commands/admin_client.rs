@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tollgate_admin_types::audit::OPERATOR_HEADER;
 use tollgate_admin_types::backup;
-use tollgate_admin_types::error::ErrorResponse;
+use tollgate_admin_types::error::{ErrorCode, ErrorResponse};
 use tollgate_crds::{Egress, Roots};
 use tollgate_upstream::SendOnceError;
 use tollgate_upstream::connect::TransportConfig;
@@ -66,6 +66,11 @@ impl AdminResponse {
     /// Parses the body, whatever the status. Returns `None` if it is not a `T`.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Option<T> {
         serde_json::from_slice(&self.body).ok()
+    }
+
+    /// Whether the node knows the operation, but not the key that it selects.
+    pub(super) fn is_unknown_key(&self) -> bool {
+        self.json::<ErrorResponse>().is_some_and(|body| body.error.has_code(ErrorCode::KeyNotFound))
     }
 
     /// Returns the body on success, and otherwise the node's error message.

@@ -2,14 +2,15 @@
 
 use std::process::ExitCode;
 use std::time::Duration;
+use tollgate_admin_types::limits::AmountText;
 
 use http::Method;
 use serde_json::{Value, json};
 use tollgate_admin_types::Extensible;
 use tollgate_admin_types::adjustments::{AdjustmentLog, AdjustmentRecord, AdjustmentRequest};
 use tollgate_admin_types::budgets::{
-    BucketStatus, BudgetList, BudgetStatus, FailOpenRequest, FailOpenResult, ReturnForfeitsRequest,
-    ReturnedForfeits,
+    BucketStatus, BudgetForm, BudgetList, BudgetStatus, FailOpenRequest, FailOpenResult, PATH,
+    ReturnForfeitsRequest, ReturnedForfeits,
 };
 use tollgate_admin_types::forecast::{BucketForecast, Forecast};
 use tollgate_ratelimit::budget::Enforcement;
@@ -22,7 +23,7 @@ use super::output::{
     warn_of_missing_regions,
 };
 use super::times::format_time;
-use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand, QueryArgs};
+use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand, QueryArgs, SetBudgetArgs};
 
 const TAKE_BACK_PATH: &str = "/v1/budgets/take-back";
 
@@ -31,6 +32,7 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         BudgetCommand::List(query_args) => print_result(
             fetch_budgets(&query_args.target, "").and_then(|text| render(query_args, text, format_budgets)),
         ),
+        BudgetCommand::Set(args) => print_result(set(args)),
         BudgetCommand::Forecast { search, limit, query_args } => {
             let path =
                 format!("/v1/budgets/forecast?limit={limit}&search={}", escape_query(&search.join(" ")));
@@ -64,6 +66,22 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
             print_result(response.and_then(|text| render(query_args, text, format_fail_open)))
         }
     }
+}
+
+fn set(args: &SetBudgetArgs) -> Result<String, String> {
+    let form = BudgetForm {
+        name: args.name.clone(),
+        limit: AmountText::Text(args.limit.clone()),
+        unit: args.unit.clone(),
+        period: args.every,
+        rolling: args.rolling.clone(),
+        per: args.per.clone(),
+        team: args.team.clone(),
+        user: args.user.clone(),
+        consumer: args.consumer.clone(),
+        models: args.models.clone(),
+    };
+    super::forms::submit(&args.target, &args.form, PATH, &form)
 }
 
 fn show_budget(name: &str, query_args: &QueryArgs) -> Result<String, String> {

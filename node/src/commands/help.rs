@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use clap::Command;
+use clap::builder::PossibleValuesParser;
 use clap_complete::Shell;
 
 use super::fail;
@@ -11,8 +13,17 @@ use crate::settings;
 
 pub(crate) fn completions(shell: Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut settings::command(), "tollgate", &mut script);
+    clap_complete::generate(shell, &mut with_suggestions(settings::command()), "tollgate", &mut script);
     print(&String::from_utf8_lossy(&script))
+}
+
+/// Adds the usual values of the options that the node checks, and that the command line therefore leaves open.
+fn with_suggestions(command: Command) -> Command {
+    command.mut_subcommands(with_suggestions).mut_args(|option| match option.get_long() {
+        Some("preset") => option.value_parser(PossibleValuesParser::new(tollgate_admin::preset_names())),
+        Some("group-by") => option.value_parser(PossibleValuesParser::new(tollgate_admin::grouping_names())),
+        Some(_) | None => option,
+    })
 }
 
 /// Writes one man page per command into `directory`.

@@ -1,6 +1,9 @@
 //! `tollgate ledger` and `tollgate segment`: usage reports and the files that store the ledger.
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use std::process::ExitCode;
+use tollgate_ledger::query::time;
 
 use http::Method;
 use serde_json::{Value, json};
@@ -8,9 +11,10 @@ use tollgate_admin_types::ledger::LedgerReport;
 use tollgate_admin_types::segments::{RetentionChange, SegmentList, SegmentStatus};
 
 use super::admin_client::{call_admin, post_json};
+use super::bills::days_of_month;
 use super::output::{align, cell, escape_query, show, usd, warn_of_missing_regions};
 use super::{fail, print};
-use crate::settings::{LedgerArgs, SegmentCommand};
+use crate::settings::{LedgerArgs, SegmentCommand, TimeRange, parse_month};
 
 /// The fields that the rows of an older node can be grouped by. Such a node does not list them in its response.
 const LEGACY_FIELDS: [&str; 6] = ["organization", "team", "consumer", "key", "model", "backend"];
@@ -20,7 +24,8 @@ pub(crate) fn run(args: &LedgerArgs) -> ExitCode {
 }
 
 fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
-    let get = |more: &str| call_admin(&args.query_args.target, Method::GET, &(path(args) + more));
+    let path = path(args, &time_range(args)?);
+    let get = |more: &str| call_admin(&args.query_args.target, Method::GET, &format!("{path}{more}"));
     let read = |text: &str| {
         serde_json::from_str::<LedgerReport>(text)
             .map_err(|error| format!("invalid admin API response: {error}"))
@@ -47,8 +52,20 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
     if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }
 }
 
-fn path(args: &LedgerArgs) -> String {
-    let query = args.times.query(&[
+fn time_range(LedgerArgs { times, month, .. }: &LedgerArgs) -> Result<TimeRange, String> {
+    let first = match month.as_deref() {
+        None => return Ok(times.clone()),
+        Some("") => {
+            let zone = times.time_zone.as_deref().and_then(|name| time::zone(name).ok());
+            Timestamp::now().to_zoned(zone.unwrap_or(TimeZone::UTC)).date().first_of_month()
+        }
+        Some(month) => parse_month(month)?,
+    };
+    Ok(TimeRange { time_zone: times.time_zone.clone(), ..days_of_month(first) })
+}
+
+fn path(args: &LedgerArgs, times: &TimeRange) -> String {
+    let query = times.query(&[
         ("consumer", &args.consumer),
         ("key", &args.key),
         ("user", &args.user),

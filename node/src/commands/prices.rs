@@ -1,9 +1,11 @@
-//! `tollgate prices`: imports model prices and sets the fallback price. Both commands create PriceLists through the
-//! admin API, so syncing a node's files or Kubernetes does not delete these lists.
+//! `tollgate prices`: lists, sets and imports the prices of models. The commands create PriceLists through the admin
+//! API, so syncing a node's files or Kubernetes does not delete these lists.
 
 use std::fs::File;
 use std::io::Read as _;
 use std::process::ExitCode;
+use tollgate_admin_types::limits::AmountText;
+use tollgate_admin_types::prices::{self, ModelPrice, ModelPrices, PriceForm};
 
 use bytes::Bytes;
 use http::Method;
@@ -14,17 +16,44 @@ use tollgate_crds::catalog::lists::{self, MAX_SOURCE_BYTES, RulesUpdate, StoredL
 use tollgate_crds::catalog::{Changes, Import};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
-use super::output::{parse_response_of, print_result};
+use super::output::{align, escape_query, parse_response_of, print_result, show};
 use super::resources::print_changes;
-use crate::settings::{AdminArgs, FallbackArgs, ImportArgs, PricesCommand};
+use crate::settings::{AdminArgs, FallbackArgs, ImportArgs, PricesCommand, SetPriceArgs};
 
 const FALLBACK_NAME: &str = "fallback";
 
 pub(crate) fn run(command: &PricesCommand) -> ExitCode {
     match command {
+        PricesCommand::List { search, query_args } => show(
+            query_args,
+            &format!("{}?search={}", prices::PATH, escape_query(&search.join(" "))),
+            format_prices,
+        ),
+        PricesCommand::Set(args) => print_result(set(args)),
         PricesCommand::Import(args) => print_result(import(args)),
         PricesCommand::Fallback(args) => print_changes(fallback(args)),
     }
+}
+
+fn format_prices(list: &ModelPrices) -> String {
+    let rows =
+        list.prices.iter().map(|ModelPrice { model, backend, source, input, cached_input, output }| {
+            json!([model, backend, input, cached_input, output, source.as_deref().unwrap_or("no price")])
+        });
+    align(&["MODEL", "BACKEND", "INPUT", "CACHED INPUT", "OUTPUT", "SOURCE"], rows)
+}
+
+fn set(
+    SetPriceArgs { model, input, cached_input, output, backend, form, target }: &SetPriceArgs,
+) -> Result<String, String> {
+    let price = PriceForm {
+        model: model.clone(),
+        backend: backend.clone(),
+        input: AmountText::Text(input.clone()),
+        cached_input: cached_input.clone().map(AmountText::Text),
+        output: AmountText::Text(output.clone()),
+    };
+    super::forms::submit(target, form, prices::PATH, &price)
 }
 
 /// Returns the report to print.

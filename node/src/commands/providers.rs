@@ -19,6 +19,8 @@ use crate::settings::{
 
 /// The field that `--secret-env` and `--secret-file` set if their argument has no `FIELD=`.
 const DEFAULT_SECRET: &str = "api_key";
+/// The preset of a new backend that has only `--url`.
+const URL_PRESET: &str = "url";
 
 pub(super) fn presets(query_args: &QueryArgs) -> ExitCode {
     show(query_args, providers::PATH, |list: &ProviderList| {
@@ -36,6 +38,7 @@ pub(super) fn presets(query_args: &QueryArgs) -> ExitCode {
 pub(super) fn add(args: &AddBackendArgs) -> Result<String, String> {
     let AddBackendArgs { backend, preset, fields, models, all_models, update, no_test, form, target } = args;
     let values = read_values(fields)?;
+    let preset = preset.clone().or_else(|| (!update).then(|| URL_PRESET.to_owned()));
     let mut models = models.clone();
     // The connection test also lists the provider's models, for `--all-models` or to check those that were named.
     if !no_test {
@@ -58,8 +61,7 @@ pub(super) fn add(args: &AddBackendArgs) -> Result<String, String> {
         }
     }
     let name = backend.clone();
-    let request =
-        ProviderRequest { name, namespace: None, preset: preset.clone(), values, models, is_update: *update };
+    let request = ProviderRequest { name, namespace: None, preset, values, models, is_update: *update };
     submit(target, form, providers::PATH, &request)
 }
 
@@ -70,7 +72,7 @@ pub(super) fn test(
     target: &AdminArgs,
 ) -> Result<String, String> {
     let request = ConnectionTestRequest {
-        preset: preset.map(str::to_owned),
+        preset: preset.or(backend.is_none().then_some(URL_PRESET)).map(str::to_owned),
         name: backend.map(str::to_owned),
         namespace: None,
         values: read_values(fields)?,

@@ -17,6 +17,7 @@ use super::{cors, listener};
 use tollgate_mcp::{ErrorFormat, MetadataDocument};
 use tollgate_pipeline::call::{self, Incoming};
 use tollgate_pipeline::refusal::Refusal;
+use tollgate_protocols::key_info::Subject;
 use tollgate_protocols::model::ModelTarget;
 use tollgate_protocols::models::ModelQuery;
 use tollgate_protocols::objects::endpoint;
@@ -53,7 +54,11 @@ pub(crate) enum Target {
         query: ModelQuery,
     },
     /// The budgets of the caller.
-    KeyInfo,
+    Info(Subject),
+    /// The requests of the caller's key.
+    KeyRequests,
+    /// One of LiteLLM's management calls.
+    Management,
     /// An endpoint for stored objects.
     Object(Box<Route>),
     /// The handshake of a model API over WebSocket.
@@ -73,7 +78,9 @@ impl Target {
         match self {
             Self::Object(route) => !endpoint::has_gateway_id(route),
             Self::WebSocket(_)
-            | Self::KeyInfo
+            | Self::Info(_)
+            | Self::KeyRequests
+            | Self::Management
             | Self::Models { query: ModelQuery::Info, .. }
             | Self::Model(
                 ModelTarget {
@@ -241,7 +248,10 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/decisions" if is_openai => post(Endpoint::Decisions),
         "/messages" if !is_google => post(Endpoint::Messages),
         "/messages/count_tokens" if !is_google => post(Endpoint::CountTokens),
-        "/key/info" => (Method::GET, Target::KeyInfo),
+        "/key/info" => (Method::GET, Target::Info(Subject::Key)),
+        "/user/info" => (Method::GET, Target::Info(Subject::User)),
+        "/team/info" => (Method::GET, Target::Info(Subject::Team)),
+        "/key/requests" => (Method::GET, Target::KeyRequests),
         "/models" => (Method::GET, Target::Models { dialect, query: ModelQuery::List }),
         "/model/info" => (Method::GET, Target::Models { dialect, query: ModelQuery::Info }),
         _ => match rest.strip_prefix("/models/").filter(|model_id| !model_id.is_empty()) {

@@ -4,6 +4,7 @@ mod classify;
 mod cors;
 mod health;
 mod listener;
+mod management;
 mod origin;
 
 use std::pin::pin;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use http::{HeaderValue, Method, Request, Version};
 use http::{Response, header};
 use hyper::body::{Body as _, Incoming as IncomingBody};
+use tollgate_admin::ClientCalls;
 use tollgate_config::ActiveConfig;
 use tollgate_mcp::McpGateway;
 use tollgate_pipeline::call::kind::Kind;
@@ -26,8 +28,15 @@ use tollgate_telemetry::context::RequestContext;
 
 use classify::{Classified, Target};
 
+/// What serves the requests of the client port.
+pub(crate) struct Services {
+    pub(crate) gateway: Arc<McpGateway>,
+    pub(crate) admin: ClientCalls,
+}
+
 /// Handles one request. It never fails: a refusal becomes an error response in the client's protocol.
-pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Response<ResponseBody> {
+pub(crate) async fn handle(services: &Services, mut incoming: Incoming) -> Response<ResponseBody> {
+    let Services { gateway: node, admin } = services;
     let gateway = &node.pipeline;
     path::normalize(incoming.request.uri_mut());
     path::strip_prefix(incoming.request.uri_mut(), incoming.remote.path_prefix);
@@ -44,6 +53,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         return health::respond(gateway);
     }
 
+    let target = management::take_over(admin, &incoming.request, target);
     // If a trusted proxy has not reported the client's address, that refusal replaces the target.
     let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
     if cors.is_none() {
@@ -70,7 +80,13 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
             Ok(Target::Models { query, .. }) => {
                 Box::pin(models::serve(ingress, incoming, dialect, query, &mut context)).await
             }
-            Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
+            Ok(Target::Info(subject)) => {
+                Box::pin(key_info::serve(ingress, incoming, subject, &mut context)).await
+            }
+            Ok(Target::KeyRequests) => {
+                Box::pin(management::own_requests(admin, ingress, incoming, &mut context)).await
+            }
+            Ok(Target::Management) => Ok(Box::pin(management::serve(admin, incoming)).await),
             Ok(Target::Object(route)) => Box::pin(endpoint::serve(ingress, incoming, *route, &mut context))
                 .await
                 .map(tollgate_pipeline::Checked::into_inner),
@@ -105,6 +121,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     if closes && is_http1 {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
+    management::add_cost_header(admin, response.headers_mut());
     if let Some(adapter) = adapter {
         response = filter::adapted(response, &adapter);
     }

@@ -139,7 +139,7 @@ impl ClientConnection {
     ) -> ConnectionResult {
         let protocol = if handshake.is_some() { Protocol::Https } else { Protocol::Http };
         let Handshake { server_name, certificate } = handshake.unwrap_or_default();
-        let gateway = Arc::clone(&self.context.gateway);
+        let services = Arc::clone(&self.context.services);
         let Address { port, is_node_address } = self.address;
         let inbound_port = InboundPort { port, protocol, is_node_address };
         let peer = self.peer;
@@ -150,7 +150,7 @@ impl ClientConnection {
             address: peer.ip(),
             peer: Some(peer.ip()),
             certificate,
-            path_prefix: gateway.reverse_proxy.path_prefix,
+            path_prefix: services.gateway.reverse_proxy.path_prefix,
             origin: RequestOrigin::Allowed, // Dispatch judges each request's.
         };
 
@@ -159,14 +159,14 @@ impl ClientConnection {
             if request.version() < Version::HTTP_2 {
                 activity.expect_body(request.body().size_hint().lower());
             }
-            let gateway = Arc::clone(&gateway);
+            let services = Arc::clone(&services);
             let remote = remote.clone();
             let guard = activity.begin();
             let server_name = server_name.clone();
             let connection = Arc::clone(&link);
             async move {
                 let incoming = Incoming { request, peer, remote, inbound_port, connection, sni: server_name };
-                let mut response = dispatch::handle(&gateway, incoming).await;
+                let mut response = dispatch::handle(&services, incoming).await;
                 // A WebSocket handshake returns its session in the response. `serve` runs it after the upgrade.
                 if let Some(session) = response.extensions_mut().remove::<Session>() {
                     guard.activity.session.get_or_init(|| session);

@@ -29,6 +29,7 @@ use tollgate_runtime::throttle::Throttle;
 use tollgate_runtime::ticks::next_tick;
 use tollgate_upstream::connect::watch_client;
 
+use crate::dispatch::Services;
 use connection::Client;
 use tls::Certificates;
 
@@ -56,6 +57,7 @@ pub(crate) struct Address {
 #[derive(Clone)]
 pub(crate) struct ListenerContext {
     pub(crate) gateway: Arc<McpGateway>,
+    pub(crate) services: Arc<Services>,
     pub(crate) certificates: Certificates,
     pub(crate) spawner: Spawner,
     /// Becomes true on SIGTERM.
@@ -68,16 +70,17 @@ pub(crate) struct ListenerContext {
 
 impl ListenerContext {
     pub(crate) fn new(
-        gateway: Arc<McpGateway>,
+        services: Arc<Services>,
         spawner: Spawner,
         draining: watch::Receiver<bool>,
         max_connections: usize,
     ) -> Self {
+        let gateway = Arc::clone(&services.gateway);
         let certificates = Certificates::default();
         certificates.load(&gateway.config.latest().snapshot);
         let connection_permits = Arc::new(Semaphore::new(max_connections));
         let connections = Pool::new(Resource::Connections, max_connections);
-        Self { gateway, certificates, spawner, draining, connection_permits, connections }
+        Self { gateway, services, certificates, spawner, draining, connection_permits, connections }
     }
 
     /// Counts an accepted connection toward the node's limit.

@@ -33,9 +33,9 @@ pub(crate) enum BackendCommand {
     /// Test the address and the credential of a backend or a preset, and list its models.
     Test {
         /// A backend that exists, as NAME or NAMESPACE/NAME.
-        #[arg(required_unless_present = "preset")]
+        #[arg(required_unless_present_any = ["preset", "url"])]
         backend: Option<String>,
-        /// The kind of provider, as `backend presets` lists it.
+        /// The kind of provider, as `backend presets` lists it [default: url, if --url is set].
         #[arg(long, value_name = "NAME")]
         preset: Option<String>,
         #[command(flatten)]
@@ -64,8 +64,9 @@ pub(crate) enum BackendCommand {
 pub(crate) struct AddBackendArgs {
     /// The name of the new backend, as NAME or NAMESPACE/NAME.
     pub(crate) backend: String,
-    /// The kind of provider, such as openai, azure, bedrock, vertex or url. `backend presets` lists all.
-    #[arg(long, value_name = "NAME", required_unless_present = "update")]
+    /// The kind of provider, such as openai, azure, bedrock, vertex or url. `backend presets` lists all [default:
+    /// url, if --url is set].
+    #[arg(long, value_name = "NAME", required_unless_present_any = ["update", "url"])]
     pub(crate) preset: Option<String>,
     #[command(flatten)]
     pub(crate) fields: FieldArgs,

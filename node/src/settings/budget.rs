@@ -1,16 +1,19 @@
 //! Arguments of `tollgate budget`.
 
 use std::time::Duration;
+use tollgate_admin_types::limits::Period;
 
 use clap::{Args, Subcommand};
 use tollgate_runtime::clock;
 
-use super::QueryArgs;
+use super::{AdminArgs, FormArgs, QueryArgs, values};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BudgetCommand {
     /// List all budgets and their balances.
     List(QueryArgs),
+    /// Create a budget, or change one. What is omitted stays as it is.
+    Set(Box<SetBudgetArgs>),
     /// Forecast whether buckets will last until their windows end, most used first.
     Forecast {
         /// Show only the buckets whose budget name or `per` values contain these words.
@@ -89,4 +92,41 @@ pub(crate) struct AdjustmentArgs {
     pub(crate) id: Option<String>,
     #[command(flatten)]
     pub(crate) query_args: QueryArgs,
+}
+
+/// Arguments of `tollgate budget set`.
+#[derive(Debug, Args)]
+pub(crate) struct SetBudgetArgs {
+    /// Budget name, as NAME or NAMESPACE/NAME.
+    pub(crate) name: String,
+    /// The limit of each bucket, such as "250 USD", or 10M with --unit.
+    pub(crate) limit: String,
+    /// What is counted, such as requests or totalTokens [default: cost].
+    #[arg(long)]
+    pub(crate) unit: Option<String>,
+    /// When the budget resets [default: month].
+    #[arg(long, visible_alias = "period", value_name = "PERIOD", value_parser = values::period())]
+    pub(crate) every: Option<Period>,
+    /// Instead of resetting, refill by the limit within this duration, such as 1m.
+    #[arg(long, value_name = "DURATION", conflicts_with = "every")]
+    pub(crate) rolling: Option<String>,
+    /// Give each value of these dimensions its own bucket, such as `user` or `team,model`.
+    #[arg(long, value_name = "DIMENSIONS", value_delimiter = ',')]
+    pub(crate) per: Option<Vec<String>>,
+    /// Count only this team's requests [default: all requests].
+    #[arg(long, value_name = "NAME")]
+    pub(crate) team: Option<String>,
+    /// Count only this user's requests.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) user: Option<String>,
+    /// Count only this consumer's requests.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) consumer: Option<String>,
+    /// Count only the requests for this model. `*` is a wildcard. Can be repeated.
+    #[arg(long = "model", value_name = "MODEL")]
+    pub(crate) models: Option<Vec<String>>,
+    #[command(flatten)]
+    pub(crate) form: FormArgs,
+    #[command(flatten)]
+    pub(crate) target: AdminArgs,
 }

@@ -45,7 +45,7 @@ pub(crate) struct HistoryArgs {
 }
 
 /// The time range of a query.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct TimeRange {
     /// Start of the time range: 2026-11, 2026-11-23, 2026-11-23T14:00, today, yesterday, or an age such as 7d.
     #[arg(long, value_name = "TIME")]
@@ -66,6 +66,9 @@ pub(crate) struct LedgerArgs {
     pub(crate) query_args: QueryArgs,
     #[command(flatten)]
     pub(crate) times: TimeRange,
+    /// Report one calendar month, such as 2026-11. Without a value, the current one.
+    #[arg(long, value_name = "MONTH", num_args = 0..=1, default_missing_value = "", conflicts_with_all = ["since", "until"])]
+    pub(crate) month: Option<String>,
     /// Filter by consumer. In all filters, `*` is a wildcard and the namespace is optional.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,

@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use tollgate_admin::expiry::parse_expiry;
 
-use super::keys::parse_expiry;
 use super::{AdminArgs, QueryArgs};
 
 /// Arguments of `tollgate login`.

@@ -7,14 +7,46 @@ use tollgate_ratelimit::money::parse_usd;
 
 use tollgate_admin::prices::Schedule;
 
-use super::{AdminArgs, values};
+use super::{AdminArgs, FormArgs, QueryArgs, values};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PricesCommand {
+    /// List the price of each served model, in US dollars per million tokens.
+    List {
+        /// Show only the models whose name and backend contain these words.
+        search: Vec<String>,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
+    /// Set the price of a model. It overrides the catalog's.
+    Set(Box<SetPriceArgs>),
     /// Update the model catalog from genai-prices' or LiteLLM's JSON, and print what changes.
     Import(ImportArgs),
     /// Set the price of all models that have no other price. Their ledger rows are marked as provisional.
     Fallback(FallbackArgs),
+}
+
+/// Arguments of `tollgate prices set`.
+#[derive(Debug, Args)]
+pub(crate) struct SetPriceArgs {
+    /// The model's name at the backend, as `prices list` shows it. `*` is a wildcard.
+    pub(crate) model: String,
+    /// Price of a million input tokens.
+    #[arg(long, value_name = "USD", value_parser = parse_price)]
+    pub(crate) input: String,
+    /// Price of a million input tokens that are read from the provider's cache [default: as for input].
+    #[arg(long, value_name = "USD", value_parser = parse_price)]
+    pub(crate) cached_input: Option<String>,
+    /// Price of a million output tokens.
+    #[arg(long, value_name = "USD", value_parser = parse_price)]
+    pub(crate) output: String,
+    /// Set the price only at this backend [default: at all].
+    #[arg(long, visible_alias = "provider", value_name = "NAME")]
+    pub(crate) backend: Option<String>,
+    #[command(flatten)]
+    pub(crate) form: FormArgs,
+    #[command(flatten)]
+    pub(crate) target: AdminArgs,
 }
 
 /// Arguments of `tollgate prices import`.

@@ -43,6 +43,14 @@ fn write_command(text: &mut String, parent: &str, command: &Command) {
     let about = command.get_long_about().or(command.get_about()).unwrap();
     write!(text, "\n{} {name}\n\n{}\n", "#".repeat(name.split(' ').count()), sentence(&about.to_string()))
         .unwrap();
+    for alias in command.get_visible_aliases() {
+        writeln!(text, "\nAlso `{parent} {alias}`.").unwrap();
+    }
+    if let Some(help) = command.get_after_help().filter(|_| !command.has_subcommands()) {
+        let help = help.to_string();
+        let examples: Vec<&str> = help.lines().skip(1).map(str::trim).collect();
+        writeln!(text, "\n```text\n{}\n```", examples.join("\n")).unwrap();
+    }
     let is_client = command.get_arguments().any(|option| option.get_id() == "admin_ca");
     let is_own =
         |option: &&Arg| !(option.is_hide_set() || (is_client && SHARED.contains(&option.get_id().as_str())));

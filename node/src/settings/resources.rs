@@ -48,6 +48,16 @@ pub(crate) struct Get {
     pub(crate) target: AdminArgs,
 }
 
+/// Arguments of `tollgate export`.
+#[derive(Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// Also print the resources that nodes' files or Kubernetes define.
+    #[arg(long)]
+    pub(crate) all: bool,
+    #[command(flatten)]
+    pub(crate) target: AdminArgs,
+}
+
 /// The output format of `tollgate get`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Output {

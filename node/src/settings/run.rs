@@ -222,6 +222,9 @@ pub(crate) struct Run {
     pub(crate) backups: super::backup::ScheduledBackupArgs,
 
     #[command(flatten)]
+    pub(crate) keys: super::keys::KeyOptions,
+
+    #[command(flatten)]
     pub(crate) prices: super::prices::ScheduledImportArgs,
 
     #[command(flatten)]

@@ -4,14 +4,14 @@ use std::fmt::Write as _;
 
 use clap::{Command, CommandFactory as _};
 
-use super::Cli;
+use super::{Cli, examples};
 
 /// Each topic with its commands.
 #[rustfmt::skip]
 pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
     ("Get started",   &["run", "init", "import", "simulate-provider"]),
-    ("Configuration", &["validate", "schema", "diff", "apply", "get", "delete", "history", "rollback", "guardrail",
-                        "backend"]),
+    ("Configuration", &["validate", "schema", "diff", "apply", "get", "export", "delete", "history", "rollback",
+                        "guardrail", "backend"]),
     ("Access",        &["team", "key", "login", "logout", "token", "offboard"]),
     ("Cost",          &["budget", "prices", "ledger", "segment", "reconcile", "statement", "pseudonymize"]),
     ("Diagnostics",   &["status", "top", "doctor", "requests", "refusals", "explain", "audit"]),
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: [(&str, &[&str]); 7] = [
 
 /// Each topic with the prefixes of its options. The longest prefix decides.
 #[rustfmt::skip]
-const RUN_OPTIONS: [(&str, &[&str]); 11] = [
+const RUN_OPTIONS: [(&str, &[&str]); 12] = [
     ("Configuration",     &["file", "mcp-config", "data", "prices-"]),
     ("Client port",       &["listen", "host", "port", "gateway-ports", "trusted-proxy", "path-prefix", "client-url"]),
     ("Admin port",        &["admin"]),
@@ -32,6 +32,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 11] = [
                             "pod", "join-secret", "bootstrap-node", "admin-token-secret"]),
     ("Limits",            &["max-", "workers", "body-memory", "client-timeout", "backend-ack-timeout",
                             "admission-wait", "drain-timeout", "kept-turns-size"]),
+    ("API keys",          &["delete-expired-keys", "litellm-api"]),
     ("Logs and metrics",  &["access-log", "metric-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert", "health-alerts"]),
     ("Wrapping key",      &["wrapping-", "previous-wrapping-"]),
@@ -40,7 +41,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 11] = [
 
 /// The command-line interface.
 pub(crate) fn command() -> Command {
-    let command = Cli::command().mut_subcommand("run", |run| {
+    let command = examples::add(Cli::command(), "").mut_subcommand("run", |run| {
         run.mut_args(|option| {
             let topic = option.get_long().and_then(option_topic);
             option.help_heading(topic)
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn released_names_are_hidden_aliases() {
+    fn released_and_common_names_are_aliases() {
         #[rustfmt::skip]
         let rows = [
             ("run --join a --join-secret s NAME n",  "--founder",     "--bootstrap-node"),
@@ -102,6 +103,8 @@ mod tests {
             ("node NAME 1",                          "forget",        "remove"),
             ("kubernetes NAME eu",                   "forget",        "remove"),
             ("NAME list",                            "volume",        "segment"),
+            ("key NAME c/k",                         "delete",        "revoke"),
+            ("NAME list",                            "provider",      "backend"),
         ];
         for (line, old, new) in rows {
             let parse = |name| {

@@ -1,7 +1,9 @@
 //! Parsers for argument values.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use std::net::SocketAddr;
 use std::time::Duration;
+use tollgate_admin_types::limits::Period;
 
 use jiff::{Span, SpanRelativeTo};
 use tollgate_cluster::state::presence::RemoveAfter;
@@ -103,6 +105,19 @@ pub(super) fn label(text: &str) -> Result<(String, String), &'static str> {
         }
         Some(_) | None => Err("expected NAME=VALUE, such as region=eu-west"),
     }
+}
+
+/// Parses a duration of at least a second, which may be in days.
+pub(super) fn nonzero_duration(text: &str) -> Result<Duration, &'static str> {
+    with_days(text)
+        .filter(|duration| duration.as_secs() > 0)
+        .ok_or("expected a duration of at least 1s, such as 1h or 7d")
+}
+
+/// Parses when a budget resets.
+pub(super) fn period() -> impl TypedValueParser<Value = Period> {
+    PossibleValuesParser::new(Period::ALL.map(Period::name))
+        .map(|name| Period::named(&name).expect("the name is a period's"))
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ fn requests_allocate_little() {
     started_stream_drops_its_prompt(&running);
     assert!(!tollgate_api::bound::is_tokenizer_loaded("gpt-4.1"), "an ample budget needs no tokenizer");
 
-    let member = Arc::clone(&running.node.gateway.member);
+    let member = Arc::clone(&running.node.services.gateway.member);
     drop(running.runtime);
     running.node.workers.stop();
     member.stop(Duration::ZERO);
@@ -119,7 +119,7 @@ impl Running {
         let member = startup::start(&settings, &listeners.starting(&settings).unwrap()).unwrap().member;
         let start = async { Node::start(&settings, listeners, member, None, Instant::now()) };
         let node = runtime.block_on(start).unwrap();
-        assert_eq!(node.gateway.config.latest().problems, []);
+        assert_eq!(node.services.gateway.config.latest().problems, []);
         Self { node, runtime }
     }
 
@@ -129,8 +129,8 @@ impl Running {
         client.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         let (stream, peer) = listener.accept().unwrap();
         stream.set_nonblocking(true).unwrap();
-        let Node { gateway, tasks, drain, .. } = &self.node;
-        let context = ListenerContext::new(Arc::clone(gateway), tasks.spawner(), drain.subscribe(), 1_024);
+        let Node { services, tasks, drain, .. } = &self.node;
+        let context = ListenerContext::new(Arc::clone(services), tasks.spawner(), drain.subscribe(), 1_024);
         let address = Address { port: 1975, is_node_address: true };
         let link = context.connection(Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap());
         self.runtime.spawn(listen::connection::serve(stream, Client { peer, address, link }, context));

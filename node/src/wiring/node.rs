@@ -28,6 +28,7 @@ use super::peer_queries::peer_handler;
 use super::ports::{BoundListeners, client_port, exposure, serve_admin, serve_clients};
 use super::sources::{require_usable_config, start_sources};
 use super::telemetry::{metrics, reopen_on_hangup, telemetry};
+use crate::dispatch::Services;
 use crate::listen::{self, ListenerContext};
 use crate::settings::Run;
 
@@ -39,8 +40,7 @@ const SEGMENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Node {
     /// The listeners and client connections, which a drain waits for.
     tasks: Tasks,
-    /// The request pipeline together with the MCP state. It dereferences to the pipeline's `Gateway`.
-    gateway: Arc<McpGateway>,
+    services: Arc<Services>,
     workers: Workers,
     telemetry: Arc<Telemetry>,
     /// Set to true to tell the listeners and the admin API that the node is draining.
@@ -141,13 +141,16 @@ impl Node {
             data: settings.data()?,
             differences,
             price_imports: settings.prices.schedule(),
+            expired_key_delay: settings.keys.delete_expired_keys,
+            serves_litellm: settings.keys.litellm_api,
             client_port: client_port(settings, &listener)?,
             limits: admin::ConcurrencyLimits::default(),
             caches: admin::Caches::default(),
         };
 
         // The admin API reports "not ready" until startup finishes.
-        serve_admin(admin_listener, admin_state)?;
+        let admin = serve_admin(admin_listener, admin_state)?;
+        let services = Arc::new(Services { gateway, admin });
         let reloader = reloader_setup.start()?;
         require_usable_config(settings, &config)?;
         super::warnings::mention_ignored_file(settings);
@@ -158,14 +161,14 @@ impl Node {
         // Raises the process's limit on open files, and returns the new limit.
         let open_files = files::raise_limit();
         let max_connections = listen::max_connections(settings.max_connections, open_files);
-        let context = ListenerContext::new(Arc::clone(&gateway), spawner, draining, max_connections);
+        let context = ListenerContext::new(Arc::clone(&services), spawner, draining, max_connections);
         serve_clients(settings, listener, context, &serving)?;
-        Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
+        Ok(Self { tasks, services, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
 
     /// Makes this node leave the cluster when it stops, unless the cluster would lose its only voter or ledger data.
     pub(super) async fn leave_on_stop(&self) {
-        let history = Arc::clone(&self.gateway.history);
+        let history = Arc::clone(&self.services.gateway.history);
         let deadline = Instant::now() + SEGMENT_WAIT;
         // A peer that has just joined may still be fetching the ledger's segments.
         let wait_for_copies = move || loop {
@@ -177,9 +180,9 @@ impl Node {
         };
         let has_copies =
             tokio::task::spawn_blocking(wait_for_copies).await.unwrap_or_else(|error| Err(error.to_string()));
-        match has_copies
-            .and_then(|()| self.gateway.member.request_leave_on_stop().map_err(|error| error.to_string()))
-        {
+        match has_copies.and_then(|()| {
+            self.services.gateway.member.request_leave_on_stop().map_err(|error| error.to_string())
+        }) {
             Ok(()) => tracing::info!("leaving the cluster, because of --leave-on-stop"),
             Err(reason) => {
                 tracing::error!("stopping without leaving the cluster, so keep the data folder: {reason}");
@@ -189,13 +192,13 @@ impl Node {
 
     /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
     pub(super) async fn drain(self, limit: Duration) {
-        end_requests(&self.gateway, &self.drain, self.tasks, limit).await;
+        end_requests(&self.services.gateway, &self.drain, self.tasks, limit).await;
         self.workers.stop();
         self.telemetry.flush();
-        if let Err(error) = self.gateway.history.content.write(tollgate_runtime::clock::unix_ms()) {
+        if let Err(error) = self.services.gateway.history.content.write(tollgate_runtime::clock::unix_ms()) {
             tracing::warn!("content log: {error}");
         }
-        self.gateway.history.finish().await;
+        self.services.gateway.history.finish().await;
     }
 }
 

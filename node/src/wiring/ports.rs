@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tollgate_admin::doctor::Exposure;
 use tollgate_admin::port::AdminPort;
 use tollgate_admin::starting::StartupServer;
-use tollgate_admin::{self as admin, Admin};
+use tollgate_admin::{self as admin, Admin, ClientCalls};
 
 use crate::listen::{self, Address, ListenerContext};
 use crate::settings::Run;
@@ -41,15 +41,16 @@ impl BoundListeners {
     }
 }
 
-pub(super) fn serve_admin(listener: std::net::TcpListener, admin_state: Admin) -> Result<(), String> {
+pub(super) fn serve_admin(
+    listener: std::net::TcpListener,
+    admin_state: Admin,
+) -> Result<ClientCalls, String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     let scheme = if admin_state.port.certificate().is_some() { "https" } else { "http" };
-    std::thread::Builder::new()
-        .name("admin".to_owned())
-        .spawn(move || admin::serve(listener, admin_state))
+    let calls = admin::start(listener, admin_state)
         .map_err(|error| format!("cannot start the admin API thread: {error}"))?;
     tracing::info!("admin on {scheme}://{address}");
-    Ok(())
+    Ok(calls)
 }
 
 pub(super) fn serve_clients(

@@ -1,7 +1,8 @@
 //! The admin API of a real node against its own OpenAPI document.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use regex::Regex;
 use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse, until};
@@ -100,7 +101,20 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("GET /v1/resources",            "/v1/resources/?kind=budgets", "", 200),
     ("DELETE /v1/resources",         "/v1/resources?dry-run=true", CONSUMER, 200),
     ("POST /v1/keys",                "", NEW_KEY, 200),
+    ("POST /v1/keys/create",         "", r#"{"id": "c_1", "limits": {"budget": 5, "requests_per_minute": 9}, "metadata": {"a": 1}}"#, 200),
+    ("POST /v1/keys/create",         "", r#"{"consumer": "No Name"}"#, 422),
+    ("POST /v1/keys/lookup",         "", r#"{"id": "c_1"}"#, 200),
+    ("POST /v1/keys/lookup",         "", r#"{"id": "c_2"}"#, 404),
+    ("POST /v1/keys/update",         "", r#"{"id": "c_1", "limits": {"requests_per_minute": null}, "expires_at": "7d"}"#, 200),
+    ("POST /v1/keys/suspend",        "", r#"{"id": "c_1"}"#, 200),
+    ("POST /v1/keys/resume",         "", r#"{"id": "c_1"}"#, 200),
+    ("POST /v1/keys/replace",        "", r#"{"id": "c_1"}"#, 200),
     ("GET /v1/keys",                 "", "", 200),
+    ("GET /v1/export",               "", "", 200),
+    ("POST /v1/keys/revoke",         "", r#"{"id": "c_1"}"#, 200),
+    ("POST /v1/budgets",             "", r#"{"name": "rate", "limit": 900, "unit": "requests", "rolling": "1m"}"#, 200),
+    ("POST /v1/prices",              "", r#"{"model": "gpt-5", "input": 1, "output": "2.50"}"#, 200),
+    ("GET /v1/prices",               "", "", 200),
     ("POST /v1/teams",               "", r#"{"name": "new", "models": ["m"], "budget": {"limit": "5"}}"#, 200),
     ("POST /v1/teams/override",      "", r#"{"team": "new", "limit": "9", "until": "2099-01-01"}"#, 200),
     ("POST /v1/teams/users",         "", r#"{"csv_base64": "YUB4Lmlv", "team": "new", "creates_keys": true}"#, 200),
@@ -159,6 +173,7 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
     });
     assert_eq!(documented.collect::<BTreeSet<_>>(), CALLS.iter().map(|call| call.0.to_owned()).collect());
 
+    let mut operations = BTreeMap::new();
     for (name, path, body, status) in CALLS {
         let (method, template) = name.split_once(' ').unwrap();
         let operation = &document["paths"][template][method.to_lowercase()];
@@ -167,6 +182,8 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
             .replace("{revision}", &revision);
         let request = TestRequest { method: method.parse().unwrap(), ..TestRequest::post(&path, *body) };
 
+        let id = operation["operationId"].as_str().unwrap();
+        assert_eq!(operations.entry(id).or_insert(name), &name, "two operations have the name {id}");
         let is_public = ["/healthz", "/readyz"].contains(&template) || template.starts_with("/auth/");
         assert_eq!(operation["security"] == json!([]), is_public, "{name}");
         assert_eq!(
@@ -191,6 +208,14 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         } else {
             json!(String::from_utf8_lossy(&response.body))
         };
+        // The pages of a browser's sign-in are text.
+        let has_code = body["error"]["code"].as_str().is_some_and(|code| !code.is_empty());
+        assert!(
+            *status < 400
+                || has_code
+                || ["/auth/login", "/auth/callback", "/auth/logout"].contains(&template),
+            "{name}: {body}"
+        );
         let schema = &operation["responses"][key]["content"][media_type]["schema"];
         validate(&document, schema, &body).unwrap_or_else(|error| panic!("response of {name}: {error}"));
     }
@@ -318,7 +343,11 @@ fn validate(document: &Value, schema: &Value, value: &Value) -> Result<(), Strin
             "required" => !value.is_object() || list.all(|name| value.get(name.as_str().unwrap()).is_some()),
             "minimum" => value.as_f64().is_none_or(|number| Some(number) >= rule.as_f64()),
             "maximum" => value.as_f64() <= rule.as_f64(),
-            "minItems" | "maxItems" => *rule == value.as_array().unwrap().len(),
+            "minItems" | "minLength" => size(value).is_none_or(|size| Some(size as u64) >= rule.as_u64()),
+            "maxItems" | "maxLength" => size(value).is_none_or(|size| Some(size as u64) <= rule.as_u64()),
+            "pattern" => {
+                value.as_str().is_none_or(|text| Regex::new(rule.as_str().unwrap()).unwrap().is_match(text))
+            }
             "items" => value
                 .as_array()
                 .into_iter()
@@ -340,6 +369,10 @@ fn validate(document: &Value, schema: &Value, value: &Value) -> Result<(), Strin
         }
     }
     Ok(())
+}
+
+fn size(value: &Value) -> Option<usize> {
+    value.as_array().map(Vec::len).or_else(|| Some(value.as_str()?.chars().count()))
 }
 
 fn has_type(value: &Value, name: &str) -> bool {

@@ -21,6 +21,7 @@ mod compressed;
 mod config;
 mod connections;
 mod console_forms;
+mod customers;
 mod empty_directory;
 mod envoy;
 mod every_route;

@@ -80,8 +80,9 @@ fn script(page: &str, directory: &Path) -> String {
             }
             "sh" => write!(script, "echo '{NEXT_BLOCK}'\n{}", commands(text)).unwrap(),
             "sh elsewhere" => assert_options_exist(text),
-            // `security::certificates` runs the nginx configuration, and `outdated_output` checks `text`.
-            "nginx" | "text" => {}
+            // `security::certificates` runs the nginx configuration, `customers::clients` runs the Python program, and
+            // `outdated_output` checks `text`.
+            "nginx" | "python" | "text" => {}
             other => panic!("unknown block type: {other}"),
         }
     }

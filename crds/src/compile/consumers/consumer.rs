@@ -17,11 +17,13 @@ use crate::compile::quota::{budgets, covers};
 use crate::compile::{key_values, networks, tenants};
 use crate::load::Loaded;
 use crate::problem::{Problem, ProblemKind, excerpt};
-use crate::resources::{ApiKey, CertificateSubject, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
+use crate::resources::{
+    ApiKey, CertificateSubject, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern, Untyped,
+};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
     Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerTable, Digest, DuplicateCredential,
-    IssuerTable, KeyRecord, KeySuccessors, ReservationMode, TeamTable,
+    IssuerTable, KeyDetails, KeyRecord, KeySuccessors, ReservationMode, TeamTable,
 };
 
 /// The time over which the concurrency slots of a crashed node become available again.
@@ -111,7 +113,8 @@ pub(in crate::compile) fn prepare(
 
     let mut keys = Vec::new();
     for (position, key) in api_keys.iter().enumerate() {
-        let ApiKey { name, secret_ref, hash, not_after, limited_to } = key;
+        let ApiKey { name, secret_ref, hash, not_after, limited_to, suspended, id, metadata, created_at } =
+            key;
 
         let field = format!("spec.apiKeys[{position}]");
         let digest =
@@ -120,11 +123,18 @@ pub(in crate::compile) fn prepare(
         let Some(digest) = digest else { continue };
 
         let allowlist = allowed(loaded, &field, limited_to, problems);
+        let details = KeyDetails {
+            id: id.as_deref().map(Arc::from),
+            metadata: metadata.as_ref().map(|Untyped(metadata)| metadata.to_string().into()),
+            created_s: created_at.as_deref().and_then(parse_unix_seconds),
+        };
         let record = KeyRecord {
             consumer: Arc::clone(&consumer),
             key: format!("{}/{name}", loaded.name).into(),
             not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
             allowlist: if allowlist == Allowlist::default() { None } else { Some(Arc::new(allowlist)) },
+            is_suspended: *suspended,
+            details: if details == KeyDetails::default() { None } else { Some(Arc::new(details)) },
         };
         keys.push(PreparedKey { position, digest, record });
     }

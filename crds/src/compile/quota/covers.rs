@@ -37,6 +37,7 @@ pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &
         team,
         user,
         consumer,
+        api_key,
         end_user,
         labels,
         models,
@@ -58,6 +59,10 @@ pub(in crate::compile) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &
     add_optional(Dimension::EndUser, end_user);
     if let Some(consumer) = consumer {
         matchers.push(matcher(Dimension::Consumer, vec![qualified(namespace, consumer)]));
+    }
+    if let Some(api_key) = api_key {
+        let consumer = consumer.as_ref().map_or_else(|| "*".to_owned(), |name| qualified(namespace, name));
+        matchers.push(matcher(Dimension::ApiKey, vec![format!("{consumer}/{}", &**api_key)]));
     }
     for (name, pattern) in labels {
         matchers.push(matcher(Dimension::Label(name.clone()), own(pattern)));

@@ -92,7 +92,7 @@ fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
         identity: 0,
         is_tenant: index.is_tenant(loaded),
     };
-    KeyRecord { consumer: Arc::new(consumer), key: full_name.into(), not_after_s: None, allowlist: None }
+    KeyRecord { key: full_name.into(), ..KeyRecord::keyless(Arc::new(consumer)) }
 }
 
 /// Converts `extractFrom` to the places in a request where the key is looked for.

@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use ring::digest::{SHA256, digest};
 
 use super::{Allowlist, KeySuccessors, Team};
@@ -59,9 +59,56 @@ pub struct KeyRecord {
     pub not_after_s: Option<u64>,
     /// Restrictions for this key, in addition to those of the consumer.
     pub allowlist: Option<Arc<Allowlist>>,
+    /// Whether the key is refused until it is resumed.
+    pub is_suspended: bool,
+    /// `None` if the key has no details.
+    pub details: Option<Arc<KeyDetails>>,
+}
+
+/// What describes a key, and has no effect on its requests.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct KeyDetails {
+    /// The ID that its creator gave it.
+    pub id: Option<Arc<str>>,
+    /// The creator's own data, as JSON.
+    pub metadata: Option<Box<str>>,
+    /// When it was created, in Unix seconds.
+    pub created_s: Option<u64>,
 }
 
 impl KeyRecord {
+    /// The identity of a client that has no API key. The key's name is empty.
+    pub fn keyless(consumer: Arc<Consumer>) -> Self {
+        Self {
+            consumer,
+            key: "".into(),
+            not_after_s: None,
+            allowlist: None,
+            is_suspended: false,
+            details: None,
+        }
+    }
+
+    /// The ID that the key's creator gave it.
+    pub fn id(&self) -> Option<&Arc<str>> {
+        self.details.as_ref()?.id.as_ref()
+    }
+
+    /// When the key was created, in Unix seconds.
+    pub fn created_s(&self) -> Option<u64> {
+        self.details.as_ref()?.created_s
+    }
+
+    /// A number that is higher for a later replacement of a key.
+    pub fn generation(&self) -> usize {
+        self.consumer.key_successors.generation(&self.key)
+    }
+
+    /// The full name by which budgets know the key: see [`KeySuccessors`].
+    pub fn bucket_name(&self) -> &str {
+        self.consumer.key_successors.bucket_name(&self.key)
+    }
+
     /// The allowlists of the Team, of the consumer and of the key. A call must satisfy all of them.
     pub fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
         self.consumer.allowlists().chain(self.allowlist.as_deref())
@@ -83,6 +130,8 @@ pub struct ConsumerTable {
     by_key: imbl::HashMap<Digest, Arc<KeyRecord>>,
     /// The hash of each key, by `KeyRecord::key`.
     digests: OrdMap<Arc<str>, Digest>,
+    /// The ID and the name of each key that has an ID. Several keys may have the same.
+    ids: OrdSet<(Arc<str>, Arc<str>)>,
     /// The hashes that [`ConsumerTable::revoke`] has disabled.
     revoked: imbl::HashSet<Digest>,
     /// The consumers by token issuer, and then by subject.
@@ -211,6 +260,20 @@ impl ConsumerTable {
         self.by_digest(&Digest::parse(hash)?)
     }
 
+    /// Looks up the key named `namespace/consumer/key`, even if it is revoked.
+    pub fn key(&self, name: &str) -> Option<&KeyRecord> {
+        self.by_digest(self.digests.get(name)?)
+    }
+
+    /// The keys with this ID that are not revoked, ordered by name.
+    pub fn keys_with_id<'a>(&'a self, id: &str) -> impl Iterator<Item = &'a KeyRecord> + use<'a> {
+        let id = Arc::<str>::from(id);
+        let later = self.ids.range((Arc::clone(&id), Arc::<str>::from(""))..);
+        later
+            .take_while(move |(other, _)| *other == id)
+            .filter_map(|(_, name)| self.enabled(self.digests.get(name)?))
+    }
+
     /// Returns the hash of the key named `namespace/consumer/key`, even if it is revoked.
     pub fn hash_of(&self, key: &str) -> Option<String> {
         let Digest(bytes) = self.digests.get(key)?;
@@ -289,6 +352,9 @@ impl ConsumerTable {
             return Err(DuplicateCredential { owner: other.key.to_string() });
         }
         self.digests.insert(Arc::clone(&record.key), digest);
+        if let Some(id) = record.id() {
+            self.ids.insert((Arc::clone(id), Arc::clone(&record.key)));
+        }
         self.by_key.insert(digest, Arc::new(record));
         Ok(())
     }
@@ -296,6 +362,9 @@ impl ConsumerTable {
     pub(crate) fn remove_key(&mut self, digest: &Digest) {
         if let Some(record) = self.by_key.remove(digest) {
             self.digests.remove(&record.key);
+            if let Some(id) = record.id() {
+                self.ids.remove(&(Arc::clone(id), Arc::clone(&record.key)));
+            }
         }
     }
 
@@ -352,6 +421,8 @@ mod tests {
             key: key.into(),
             not_after_s,
             allowlist: None,
+            is_suspended: false,
+            details: None,
         };
         builder.add_key(Digest::of(b"sk-1"), record("one", Some(100))).unwrap();
         assert_eq!(
@@ -380,7 +451,7 @@ mod tests {
         let alice = consumer("alice");
         builder.add(&alice);
         builder.require_auth();
-        let record = KeyRecord { consumer: alice, key: "one".into(), not_after_s: None, allowlist: None };
+        let record = KeyRecord { key: "one".into(), ..KeyRecord::keyless(alice) };
         builder.add_key(Digest::of(b"sk-1"), record.clone()).unwrap();
         let mut table = builder;
         let hash = table.hash_of("one").unwrap();

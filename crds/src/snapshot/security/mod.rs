@@ -20,7 +20,7 @@ mod teams;
 pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
 pub use access_rules::{AccessRequest, AccessRules};
 pub use allowlist::{Allowlist, Forbidden};
-pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
+pub use consumers::{Consumer, ConsumerTable, KeyDetails, KeyRecord, KeyRejection};
 pub use cors::Cors;
 pub use csrf::Csrf;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};

@@ -8,34 +8,55 @@
 //! - A *revocation* keeps a declared key disabled, even if its manifest is applied again.
 //! - A *deletion record* stops the holder of a created key from adding the same key again.
 
+mod addition;
+pub(crate) mod settings;
+
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use serde_json::{Map, Value, json};
-use tollgate_admin_types::error::ApiError;
+use serde_json::json;
+use tollgate_admin_types::Patch;
+use tollgate_admin_types::error::{ApiError, ErrorCode};
 use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyExpiry};
-use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_config::created_keys::{ConsumerManifest, KeyOrigin};
+use tollgate_config::created_keys::ConsumerManifest;
 use tollgate_config::entry::{ResourceMap, Source, StoredResource};
 use tollgate_config::records::Record;
 use tollgate_config::revoked_keys;
 use tollgate_crds::{ResourceName, ResourceSource, Role, Snapshot};
-use tollgate_identity::person;
-use tollgate_runtime::clock;
 
-use super::inheritance::Creator;
-use super::replacement::Replacement;
+use self::settings::Settings;
+use super::removal::{KeyRemoval, lowest_role};
 use super::successors;
-use super::target::{Target, is_bound_to, own_consumer};
+use super::target::{Target, consumer_key};
+use crate::change::FormChange;
+use crate::forms::{self, Written};
+use crate::limit_budgets::Current;
 use crate::principal::{Principal, has_self_service};
-use crate::tokens::bounded_expiry;
 
-/// The fields of a new key that callers other than admins may set. A `secretRef` would read a Secret.
-const SELF_SERVICE_FIELDS: [&str; 5] = ["name", "hash", "notAfter", "limitedTo", "like"];
-/// The annotation on a Consumer that a team admin has created. Its value is the team's name, converted to a label.
-const MANAGED_BY_TEAM: &str = "tollgate.dev/managed-by-team";
-/// Bounds the replicated state that one team admin can create.
-const MAX_CONSUMERS_PER_TEAM: usize = 1_000;
+/// A change to the keys of one Consumer.
+#[derive(Default)]
+pub(crate) struct KeyEdit {
+    pub(crate) change: KeyChange,
+    /// The user of a new Consumer. Only an admin can choose one.
+    pub(crate) user: Option<String>,
+    /// The existing keys that get `settings`: a key, after those that it has replaced.
+    pub(crate) updated: Vec<String>,
+    /// The settings of the added key, or of those in `updated`.
+    pub(crate) settings: Settings,
+    /// Whether a new Consumer is deleted with its last key.
+    pub(crate) consumer_ends_with_keys: bool,
+    /// Whether a removal treats the caller as the lowest role that could add the next key.
+    pub(crate) keeps_imposed_limits: bool,
+}
+
+/// Who makes a change, and what the node knows beside the configuration.
+pub(super) struct Context<'a> {
+    pub(super) principal: &'a Principal,
+    /// The names that a generated one must avoid.
+    pub(super) used_names: BTreeSet<String>,
+    /// Whether all nodes know the fields of `formats::KEY_SETTINGS`.
+    pub(super) has_key_settings: bool,
+}
 
 /// Changes the keys of one Consumer, within the caller's rights.
 struct Editor<'a> {
@@ -46,29 +67,28 @@ struct Editor<'a> {
     target: Target,
 }
 
-/// The resources before the change, and their snapshot.
-#[derive(Clone, Copy)]
-pub(crate) struct Current<'a> {
-    pub(crate) resources: &'a ResourceMap,
-    pub(crate) snapshot: &'a Snapshot,
-}
-
 /// What a key change does, apart from the resources that it writes.
 #[derive(Default)]
-pub(super) struct Outcome {
-    pub(super) added: Option<AddedKey>,
-    pub(super) warnings: Vec<String>,
+pub(crate) struct Outcome {
+    pub(crate) added: Option<AddedKey>,
+    /// The full name of the key that already has the ID of the key to add. Nothing is changed then.
+    pub(crate) repeated: Option<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
-/// Returns the resources that carry out a key change. It stores nothing. A generated key name avoids `used_names`.
+/// Returns the resources that carry out a key change. It stores nothing.
 pub(super) fn apply(
-    request: &KeyChange,
-    principal: &Principal,
-    used_names: &BTreeSet<String>,
-    Current { resources, snapshot }: Current<'_>,
-) -> Result<(Vec<ResourceSource>, Outcome), ApiError> {
-    let editor =
-        Editor { principal, resources, snapshot, target: Target::find(request, principal, snapshot)? };
+    edit: &KeyEdit,
+    context: &Context<'_>,
+    current @ Current { resources, snapshot }: Current<'_>,
+) -> Result<(FormChange, Outcome), ApiError> {
+    let request = &edit.change;
+    let principal = context.principal;
+    let target = Target::find(request, principal, snapshot)?.with_user(edit.user.as_deref())?;
+    let editor = Editor { principal, resources, snapshot, target };
+    if let Some(repeated) = editor.find_repeated(edit)? {
+        return Ok((FormChange::default(), Outcome { repeated: Some(repeated), ..Outcome::default() }));
+    }
     // `manifest` is the Consumer's stored manifest in editable form. It is `None` if that is missing or invalid.
     let stored = editor.stored(&editor.target.name);
     let valid = stored.filter(|stored| stored.is_valid());
@@ -83,7 +103,7 @@ pub(super) fn apply(
         && only_removes
         && let Some(secret) = revocation
     {
-        return Ok((vec![secret], Outcome::default()));
+        return Ok((FormChange { sources: vec![secret], ..FormChange::default() }, Outcome::default()));
     }
 
     // `target.existing` is `None` for a stored Consumer that is not in the compiled snapshot, and only an admin may
@@ -93,65 +113,69 @@ pub(super) fn apply(
     let mut manifest = match manifest {
         Some(manifest) if may_edit => manifest,
         _ if stored.is_some() => return Err(ApiError::unprocessable("the stored Consumer is invalid")),
-        _ if may_create => editor.new_consumer()?,
-        _ => return Err(ApiError::unprocessable(format!("there is no Consumer {}", editor.target.name))),
-    };
-
-    let added = match &request.add {
-        Some(key) => {
-            editor.check_or_move_team(&mut manifest)?;
-            Some(editor.add(&mut manifest, key.clone(), request, used_names)?)
+        _ if may_create => editor.new_consumer(edit)?,
+        _ => {
+            let error = ApiError::unprocessable(format!("there is no Consumer {}", editor.target.name));
+            return Err(error.with_code(ErrorCode::KeyNotFound));
         }
-        None => None,
     };
+    let unchanged = (manifest.keys.clone(), manifest.origins.clone());
+
+    let mut outcome = Outcome { warnings: editor.target.warnings.clone(), ..Outcome::default() };
+    let mut budgets = Written::default();
     let replaced = successors::replaced_key(request);
-    if let (Some(old), Some(new)) = (replaced, &added) {
-        successors::prune(&mut manifest, &editor.target.name, resources);
-        successors::record(&mut manifest, old, &new.name)?;
+    if let Some(key) = &request.add {
+        editor.check_or_move_team(&mut manifest)?;
+        let added = editor.add(&mut manifest, key.clone(), request, context)?;
+        match replaced {
+            Some(old) => {
+                successors::prune(&mut manifest, &editor.target.name, resources);
+                successors::record(&mut manifest, old, &added.name)?;
+            }
+            None => outcome.warnings.extend(editor.join_imposed_limits(&mut manifest, &added.name)?),
+        }
+        editor.describe(&mut manifest, &added.name, &edit.settings)?;
+        outcome.warnings.extend(editor.set_budgets(&manifest, &added.name, &edit.settings, &mut budgets)?);
+        outcome.added = Some(added);
+    }
+    // A key and its replacement have the same Budgets. The replaced key keeps its expiry.
+    if let Some((name, replaced)) = edit.updated.split_last() {
+        for old in replaced {
+            editor.update(
+                &mut manifest,
+                old,
+                &Settings { not_after: Patch::Keep, ..edit.settings.clone() },
+            )?;
+        }
+        editor.update(&mut manifest, name, &edit.settings)?;
+        outcome.warnings.extend(editor.set_budgets(&manifest, name, &edit.settings, &mut budgets)?);
     }
     if let Some(expiry) = &request.end {
         editor.expire(&mut manifest, expiry, replaced)?;
     }
 
-    let deletion = request.remove.as_ref().and_then(|name| editor.deletion_record(&manifest, name));
+    let mut change = budgets.into_change(resources)?;
+    change.sources.extend(revocation);
     if let Some(name) = &request.remove {
-        let at = editor.position(&manifest, name)?;
-        manifest.keys.remove(at);
+        change.sources.extend(editor.deletion_record(&manifest, name));
+        editor.position(&manifest, name)?;
+        let role =
+            if edit.keeps_imposed_limits { lowest_role(&manifest, snapshot) } else { principal.grant.role };
+        let removal = KeyRemoval { consumer: &editor.target.name, role, current };
+        removal.remove(manifest, std::slice::from_ref(name), &mut change);
+    } else if edit.updated.is_empty() || (&manifest.keys, &manifest.origins) != (&unchanged.0, &unchanged.1) {
+        // An update of Budgets alone also works for a Consumer from a file.
+        if !edit.updated.is_empty() {
+            forms::check_editable(resources, &consumer_key(&editor.target.name))?;
+        }
+        change.sources.push(manifest.into_source());
     }
-    let sources = revocation.into_iter().chain(deletion).chain([manifest.into_source()]).collect();
-    Ok((sources, Outcome { added, warnings: editor.target.warnings }))
+    Ok((change, outcome))
 }
 
 impl Editor<'_> {
     fn is_admin(&self) -> bool {
         self.principal.grant.role == Role::Admin
-    }
-
-    /// Whether this is the Consumer that the caller's own model requests are booked to.
-    fn is_own(&self) -> bool {
-        own_consumer(self.principal, self.snapshot).is_some_and(|own| own == self.target.name)
-    }
-
-    /// Whether the Consumer is under an admin's control. The caller may then only replace its keys, because an
-    /// additional key would escape the restrictions that the admin put on the existing ones.
-    ///
-    /// It is false for an admin, for the caller's own Consumer, and for a service Consumer that the caller's team
-    /// created.
-    fn is_managed_by_admin(&self, manifest: &ConsumerManifest) -> bool {
-        let Some(existing) = &self.target.existing else { return false };
-        if self.is_admin() || self.is_own() {
-            return false;
-        }
-
-        let Some(team) = self.principal.grant.team.as_deref().map(person::label) else { return true };
-        // A Consumer from an earlier release has the identity 0 and lacks the annotation. It counts as the team's if
-        // its name has the team's prefix and all its keys were created through this API.
-        let is_old_service = existing.identity == 0
-            && existing.name.name.starts_with(&format!("{team}."))
-            && manifest.keys.len() == manifest.created.len();
-        let is_of_team =
-            is_old_service || manifest.object["metadata"]["annotations"][MANAGED_BY_TEAM] == team;
-        existing.user.is_some() || !is_of_team
     }
 
     /// Whether the caller owns the key. The owner is the Consumer's user, or for a service Consumer, the key's creator.
@@ -175,17 +199,16 @@ impl Editor<'_> {
         Some(Record::DeletedKey.manifest(&self.snapshot.consumers.hash_of(&key)?, &json!({"key": key})))
     }
 
-    fn stored(&self, ResourceName { namespace, name }: &ResourceName) -> Option<&StoredResource> {
-        let group = "tollgate.dev".to_owned();
-        let kind = "Consumer".to_owned();
-        self.resources
-            .get(&ResourceKey { group, kind, namespace: namespace.clone(), name: name.clone() })
-            .map(|stored| &**stored)
+    fn stored(&self, name: &ResourceName) -> Option<&StoredResource> {
+        self.resources.get(&consumer_key(name)).map(|stored| &**stored)
     }
 
     fn position(&self, manifest: &ConsumerManifest, name: &str) -> Result<usize, ApiError> {
         let position = manifest.keys.iter().position(|key| key["name"] == name);
-        position.ok_or_else(|| ApiError::unprocessable(format!("{} has no key {name}", self.target.name)))
+        position.ok_or_else(|| {
+            ApiError::unprocessable(format!("{} has no key {name}", self.target.name))
+                .with_code(ErrorCode::KeyNotFound)
+        })
     }
 
     /// The revocation for a declared key. Returns `None` for a created key, which no manifest can bring back, and for
@@ -199,145 +222,6 @@ impl Editor<'_> {
         }
         let hash = self.snapshot.consumers.hash_of(&key)?;
         Some(revoked_keys::secret(&hash, &key))
-    }
-
-    /// Builds the manifest of a Consumer that does not exist yet.
-    fn new_consumer(&self) -> Result<ConsumerManifest, ApiError> {
-        let Target { name, organization, team, user, .. } = &self.target;
-        let of_team = self.snapshot.consumers.all().filter(|one| one.team == *team && one.user.is_none());
-        if !self.is_admin() && user.is_none() && of_team.count() >= MAX_CONSUMERS_PER_TEAM {
-            return Err(ApiError::unprocessable(format!(
-                "a team admin can create {MAX_CONSUMERS_PER_TEAM} Consumers"
-            )));
-        }
-
-        let is_allowed =
-            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte);
-        if !name.name.bytes().all(is_allowed) {
-            return Err(invalid_name("consumer", &name.name));
-        }
-
-        let mut manifest = ConsumerManifest::new(&name.namespace, &name.name);
-        for (field, value) in [("organization", organization), ("team", team), ("user", user)] {
-            if let Some(value) = value {
-                manifest.object["spec"][field] = json!(value);
-            }
-        }
-        if !self.is_admin() && user.is_none() {
-            manifest.annotate(MANAGED_BY_TEAM, team.as_deref().map(person::label).unwrap_or_default());
-        }
-        Ok(manifest)
-    }
-
-    /// Fails if the Consumer belongs to another team than the one that the new key is meant for. If it is the caller's
-    /// own Consumer and has no keys, it is moved to that team instead.
-    fn check_or_move_team(&self, manifest: &mut ConsumerManifest) -> Result<(), ApiError> {
-        let Target { name, existing: Some(existing), team: Some(team), .. } = &self.target else {
-            return Ok(());
-        };
-        if existing.team.as_ref() == Some(team) || is_bound_to(self.principal, self.snapshot, existing) {
-            return Ok(());
-        }
-        if manifest.keys.is_empty() && self.principal.is_user(existing.user.as_deref()) {
-            manifest.object["spec"]["team"] = json!(team);
-            return Ok(());
-        }
-        let current =
-            existing.team.as_deref().map_or_else(|| "no team".to_owned(), |team| format!("the team {team}"));
-        let hint = if self.is_admin() { "change it with `tollgate apply`" } else { "delete its keys first" };
-        Err(ApiError::conflict(format!("{name} belongs to {current} and not to {team}; {hint}")))
-    }
-
-    /// Adds a key to the manifest. `key` has the fields of a key in a manifest. It may also have `like`: the name of a
-    /// key that it replaces, and whose `limitedTo` it copies.
-    fn add(
-        &self,
-        manifest: &mut ConsumerManifest,
-        mut key: Map<String, Value>,
-        request: &KeyChange,
-        used_names: &BTreeSet<String>,
-    ) -> Result<AddedKey, ApiError> {
-        if !self.is_admin() {
-            check_self_service(&key, self.resources)?;
-        }
-
-        let like = key.remove("like");
-        let like = like.as_ref().and_then(Value::as_str);
-        let mut key = Value::from(key);
-        if let Some(limits) = like.and_then(|name| manifest.key(name)?.get("limitedTo")) {
-            key["limitedTo"] = limits.clone();
-        }
-
-        if key["name"].is_null() {
-            key["name"] = json!(unused_name(like, manifest, used_names));
-        }
-        let name = key["name"].as_str().unwrap_or_default().to_owned();
-        if !person::is_label(&name) {
-            return Err(invalid_name("name", &name));
-        }
-        if manifest.key(&name).is_some() {
-            return Err(ApiError::unprocessable(format!(
-                "{} already has a key with that name",
-                self.target.name
-            )));
-        }
-
-        let mut origin = self.origin();
-        if !self.is_admin() {
-            // The expiry of the replaced key, which the new one must not outlast.
-            let mut old_end = None;
-            if self.is_managed_by_admin(manifest) {
-                let replacement =
-                    Replacement { consumer: &self.target.name, manifest, snapshot: self.snapshot };
-                old_end = replacement.check(like, request)?;
-                origin.replaces = like.map(str::to_owned);
-            }
-            self.bound_lifetime(&mut key, old_end)?;
-            let creator = Creator {
-                own: own_consumer(self.principal, self.snapshot),
-                user: self.principal.grant.user.as_deref().filter(|_| !self.is_managed_by_admin(manifest)),
-                resources: self.resources,
-                snapshot: self.snapshot,
-            };
-            creator.restrict(&mut key, &self.target, manifest)?;
-        }
-
-        let not_after = key["notAfter"].as_str().map(str::to_owned);
-        manifest.keys.push(key);
-        manifest.created.insert(name.clone());
-        manifest.origins.insert(name.clone(), origin);
-        Ok(AddedKey { consumer: self.target.name.to_string(), name, not_after, key: None })
-    }
-
-    /// Records who creates a key. `by` is left empty if that is the Consumer's own user. `is_personal` marks a creator
-    /// who is not the Consumer's `user`, but whose own requests are booked to it, because its `jwt` names them.
-    fn origin(&self) -> KeyOrigin {
-        let user = self.target.existing.as_ref().map_or(&self.target.user, |existing| &existing.user);
-        let by =
-            self.principal.responsible_user().filter(|by| Some(*by) != user.as_deref()).map(str::to_owned);
-        KeyOrigin { is_personal: by.is_some() && self.is_own(), by, ..KeyOrigin::default() }
-    }
-
-    /// Sets the expiry of a key that a non-admin adds. It is no later than `old_end`, the expiry of the key that it
-    /// replaces.
-    fn bound_lifetime(&self, key: &mut Value, old_end: Option<Timestamp>) -> Result<(), ApiError> {
-        // A person's key also has a maximum lifetime. A service key is bounded only by the key that it replaces.
-        if self.target.user.is_some() {
-            let mut max = self.principal.max_expiry(self.snapshot).min(old_end.unwrap_or(Timestamp::MAX));
-            // Keys stop working when their Consumer's user has not signed in for `confirmWithin`. If `is_personal` is
-            // set, the caller is not that user and their sign-ins do not count, so the key expires after that period.
-            let confirm_within = self.snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.confirm_within);
-            if let Some(period) = confirm_within
-                && self.origin().is_personal
-            {
-                max = max.min(clock::now() + period);
-            }
-            key["notAfter"] = bounded_expiry(key["notAfter"].as_str(), max)?.into();
-        } else if let Some(end) = old_end {
-            key["notAfter"] = end.to_string().into();
-        }
-
-        Ok(())
     }
 
     /// Sets the expiry of a key. `replaced` is the key that the same change replaces.
@@ -369,43 +253,4 @@ impl Editor<'_> {
         }
         Ok(())
     }
-}
-
-/// The first free name of the form `key-1`. A key that replaces `ci-2` gets a name such as `ci-3`.
-fn unused_name(
-    like: Option<&str>,
-    manifest: &ConsumerManifest,
-    used_names: &BTreeSet<String>,
-) -> Option<String> {
-    let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
-    let stem = if stem.is_empty() { "key" } else { stem };
-    let mut names = (1..=u32::MAX).map(|number| format!("{stem}-{number}"));
-    names.find(|name| {
-        !used_names.contains(name) && manifest.key(name).is_none() && !manifest.successors.mentions(name)
-    })
-}
-
-/// Checks a new key of a caller who is not an admin.
-fn check_self_service(key: &Map<String, Value>, resources: &ResourceMap) -> Result<(), ApiError> {
-    let hash = key.get("hash").and_then(Value::as_str);
-    if hash.is_some_and(|hash| revoked_keys::was_withdrawn(resources, hash)) {
-        return Err(ApiError::forbidden("add.hash: this key was revoked; create a new one"));
-    }
-    if let Some(field) = key.keys().find(|field| !SELF_SERVICE_FIELDS.contains(&field.as_str())) {
-        return Err(ApiError::forbidden(format!("add.{field}: only admins can set this field")));
-    }
-    if key.get("limitedTo").is_some_and(|limits| !limits.is_object()) {
-        return Err(ApiError::bad_request("add.limitedTo: expected an object"));
-    }
-    // A `${NAME}` in the key would be replaced by a variable stored with the Consumer, which may be secret.
-    if json!(key).to_string().contains('$') {
-        return Err(ApiError::bad_request("add: expected no `$`"));
-    }
-    Ok(())
-}
-
-fn invalid_name(field: &str, name: &str) -> ApiError {
-    ApiError::unprocessable(format!(
-        "{field}: expected a name of lowercase letters, digits and `-`, got `{name}`"
-    ))
 }

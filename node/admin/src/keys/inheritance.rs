@@ -44,9 +44,13 @@ pub(super) struct Creator<'a> {
 impl<'a> Limits<'a> {
     /// Reads the `limitedTo` of `parent`, which is a part of `loaded`.
     fn of(parent: &Value, loaded: &'a Loaded) -> Option<Self> {
+        Self::in_namespace(parent, &loaded.name.namespace)
+    }
+
+    fn in_namespace(parent: &Value, namespace: &'a str) -> Option<Self> {
         let mut fields = parent["limitedTo"].as_object()?.clone();
         fields.retain(|_, allowed| !is_unlimited(allowed));
-        (!fields.is_empty()).then_some(Self { fields, namespace: &loaded.name.namespace })
+        (!fields.is_empty()).then_some(Self { fields, namespace })
     }
 
     fn of_spec(loaded: &'a Loaded) -> Option<Self> {
@@ -175,6 +179,17 @@ impl<'a> Creator<'a> {
         let stored = self.resources.get(&forms::key(kind, &name.namespace, &name.name))?;
         stored.good.as_deref().or(stored.written.as_deref())
     }
+}
+
+/// Gives `key` the limits of `earlier` that it lacks, and fails if it asks for more. Both are keys in `namespace`.
+pub(super) fn inherit(key: &mut Value, earlier: &Value, namespace: &str) -> Result<(), ApiError> {
+    Limits::in_namespace(earlier, namespace).map_or(Ok(()), |limits| apply(&limits, key, namespace))
+}
+
+/// Whether `key` has all limits of `earlier`, or narrower ones.
+pub(super) fn is_within(key: &Value, earlier: &Value, namespace: &str) -> bool {
+    let mut filled = key.clone();
+    inherit(&mut filled, earlier, namespace).is_ok() && filled == *key
 }
 
 /// Copies the organization and the labels of `from` that a Consumer's `spec` does not have yet.

@@ -3,20 +3,29 @@
 //! Edits are committed through the cluster's leader. If the leader is unreachable, removing a key falls back to a
 //! *local revocation*, which disables the key on the reachable nodes until [`crate::local_revocations`] can commit it.
 
-mod edit;
+pub(crate) mod collection;
+pub(crate) mod edit;
+pub(crate) mod erasure;
+pub mod expiry;
+pub(crate) mod info;
 mod inheritance;
+pub(crate) mod lifecycle;
 mod list;
+pub(crate) mod removal;
 mod replacement;
+pub(crate) mod select;
 mod successors;
-mod target;
+pub(crate) mod target;
 
 use std::collections::BTreeSet;
 
 use http::StatusCode;
 use parking_lot::Mutex;
-use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::error::{ApiError, ErrorCode};
 use tollgate_admin_types::keys::{AddedKey, KeyChange, KeyChangeResult};
 use tollgate_admin_types::resources::ChangeResult;
+use tollgate_admin_types::revocation::RevocationReport;
+use tollgate_cluster::formats;
 use tollgate_config::entry::ResourceMap;
 use tollgate_config::revocation::Revocation;
 use tollgate_crds::{KeyRecord, Snapshot};
@@ -25,16 +34,20 @@ use tollgate_ledger::query::{Field, Filter, Query};
 use tollgate_ratelimit::quota_state::rows::Column;
 use tollgate_runtime::clock;
 
+use self::edit::settings::upgrade_needed;
+use self::edit::{Context, KeyEdit, Outcome};
+use self::select::is_visible;
 use self::target::Target;
-use super::Admin;
-use super::admin_request::AdminRequest;
+use super::admin_request::{AdminRequest, Requester};
 use super::change::{ChangeOptions, ChangeRequest, change};
+use super::limit_budgets::Current;
 use super::principal::{Credential, Principal};
 use super::reply::{Json, JsonResult};
 use super::revocation::{self, LocalRevocation};
-use crate::keys::edit::{Current, Outcome};
+use super::{Admin, forms};
 
 pub(super) use self::list::list;
+pub(super) use self::select::short_name;
 pub(super) use self::target::personal_consumer;
 
 /// A change that does nothing but remove a key.
@@ -45,19 +58,39 @@ struct Removal {
     local: Option<LocalRevocation>,
 }
 
+/// A committed change of keys.
+struct Submitted {
+    change: ChangeResult,
+    added: Option<AddedKey>,
+    /// See [`Outcome::repeated`].
+    repeated: Option<String>,
+    /// The key's full name, if the change has only removed a key.
+    removed: Option<String>,
+    nodes: RevocationReport,
+}
+
 /// Adds, expires or removes a key.
-pub(super) async fn edit(
-    AdminRequest { admin, principal, operator, body, .. }: AdminRequest,
-) -> JsonResult<KeyChangeResult> {
-    let mut request: KeyChange = body.json().await?;
-    let removed_hash = name_hashed_key(&mut request, &admin, &principal).await?;
-    let removal = removal(&request, &admin, &principal, &operator)?;
+pub(super) async fn edit(mut request: AdminRequest) -> JsonResult<KeyChangeResult> {
+    let change: KeyChange = request.body.take().json().await?;
+    let removes = change.remove.is_some();
+    let Submitted { change, added, removed, nodes, .. } =
+        submit(request.requester(), KeyEdit { change, ..KeyEdit::default() }).await?;
+    Ok(Json(KeyChangeResult { change, added, removed, revocation: removes.then_some(nodes) }))
+}
+
+/// Commits a change of keys, and waits until all reachable nodes have it.
+async fn submit(
+    Requester { admin, principal, operator }: Requester<'_>,
+    mut request: KeyEdit,
+) -> Result<Submitted, ApiError> {
+    let removed_hash = name_hashed_key(&mut request.change, admin, principal).await?;
+    let removal = removal(&request.change, admin, principal, operator)?;
     if let Some(Removal { key, local }) = &removal
-        && revocation::is_partitioned(&admin).await
+        && revocation::is_partitioned(admin).await
     {
         // Even a successful local revocation responds with an error, because the deletion is not committed yet.
         return Err(match local {
-            Some(local) => revocation::revoke_locally(&admin, local).await,
+            Some(local) => revocation::revoke_locally(admin, local).await,
             None => ApiError::unavailable(format!(
                 "nothing was revoked: this node has no key {key}, and cannot reach the cluster leader. \
                  Check the name with `tollgate key list`"
@@ -65,39 +98,45 @@ pub(super) async fn edit(
         });
     }
 
-    let generated = generate_key(&mut request);
-    let used_names = used_names(&request, &admin, &principal)?;
-    // `change` calls `edit` again after a conflict. This keeps the outcome of the last call.
+    let generated = generate_key(&mut request.change);
+    let context = Context {
+        principal,
+        used_names: used_names(&request.change, admin, principal)?,
+        has_key_settings: admin.store.has_format(formats::KEY_SETTINGS),
+    };
+    if request.settings.needs_upgrade() && !context.has_key_settings {
+        return Err(upgrade_needed());
+    }
+    // `change` calls `plan` again after a conflict. This keeps the outcome of the last call.
     let last = Mutex::new(Outcome::default());
-    let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
+    let plan = |resources: &ResourceMap, snapshot: &Snapshot| {
         principal.check_active(&admin.gateway.config.latest())?;
         if let Some((hash, Removal { key, .. })) = removed_hash.as_ref().zip(removal.as_ref())
             && snapshot.consumers.hash_of(key).as_ref() != Some(hash)
         {
-            return Err(ApiError::conflict(format!("nothing was changed: {key} has just been changed")));
+            let error = ApiError::conflict(format!("nothing was changed: {key} has just been changed"));
+            return Err(error.with_code(ErrorCode::ConcurrentChange));
         }
-        let (sources, outcome) =
-            edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
+        let (change, outcome) = edit::apply(&request, &context, Current { resources, snapshot })?;
         *last.lock() = outcome;
-        Ok(sources)
+        Ok(change)
     };
 
-    let result = change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await;
+    let result = change(admin, &ChangeRequest::Keys(&plan), ChangeOptions::DEFAULT, operator).await;
     // The leader turned out to be unreachable, so revoke the key on the nodes that can be reached.
     if let Some(Removal { local: Some(local), .. }) = &removal
         && result.as_ref().is_err_and(|error| error.has_status(StatusCode::SERVICE_UNAVAILABLE))
     {
-        return Err(revocation::revoke_locally(&admin, local).await);
+        return Err(revocation::revoke_locally(admin, local).await);
     }
-    let Json(mut change) = result?;
-    let Outcome { added, warnings } = last.into_inner();
+    let mut change = forms::without_locations(result)?;
+    let Outcome { added, repeated, warnings } = last.into_inner();
     change.warnings.extend(warnings);
 
     // Waiting for the other nodes also makes a new key work on all of them at once.
-    let report = revocation::confirm(&admin, change.revision).await;
-    let revocation = request.remove.is_some().then_some(report);
+    let nodes = revocation::confirm(admin, change.revision).await;
     let added = added.map(|added| AddedKey { key: generated, ..added });
-    Ok(Json(KeyChangeResult { change, added, removed: removal.map(|removal| removal.key), revocation }))
+    Ok(Submitted { change, added, repeated, removed: removal.map(|removal| removal.key), nodes })
 }
 
 /// Deletes a key, if the configuration still has this revision.
@@ -109,19 +148,16 @@ pub(super) async fn delete(
 ) -> JsonResult<ChangeResult> {
     let consumer = record.consumer.full_name.clone();
     let name = short_name(record).to_owned();
-    let request = KeyChange { consumer, remove: Some(name), ..KeyChange::default() };
-    // The node acts on its own, with an admin's rights. No key is added, so the set of used names is empty.
-    let principal = Principal::admin(Credential::None);
-    let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
-        edit::apply(&request, &principal, &BTreeSet::new(), Current { resources, snapshot })
-            .map(|(sources, _)| sources)
+    let removal = KeyChange { consumer, remove: Some(name), ..KeyChange::default() };
+    // The role of whoever has revoked the key is not known.
+    let request = KeyEdit { change: removal, keeps_imposed_limits: true, ..KeyEdit::default() };
+    // The node acts on its own, with an admin's rights. No key is added.
+    let principal = &Principal::admin(Credential::None);
+    let context = Context { principal, used_names: BTreeSet::new(), has_key_settings: false };
+    let plan = |resources: &ResourceMap, snapshot: &Snapshot| {
+        edit::apply(&request, &context, Current { resources, snapshot }).map(|(change, _)| change)
     };
-    change(admin, &ChangeRequest::Edit(&edit), ChangeOptions::at_revision(revision), by).await
-}
-
-/// The key's name within its Consumer.
-pub(super) fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
-    key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/')
+    change(admin, &ChangeRequest::Keys(&plan), ChangeOptions::at_revision(revision), by).await
 }
 
 /// If the request only removes a key by its hash, makes it name that key, and returns the hash. A key outside the
@@ -140,10 +176,7 @@ async fn name_hashed_key(
     let hash = hash.to_ascii_lowercase();
 
     let config = admin.gateway.config.latest();
-    let record = config.snapshot.consumers.by_hash(&hash).filter(|KeyRecord { consumer, .. }| {
-        let user = consumer.user.as_deref();
-        principal.sees(consumer.team.as_deref(), user) || principal.is_user(user)
-    });
+    let record = config.snapshot.consumers.by_hash(&hash).filter(|key| is_visible(key, principal));
     let Some(record) = record else {
         if revocation::is_partitioned(admin).await {
             return Err(ApiError::unavailable(
@@ -152,7 +185,8 @@ async fn name_hashed_key(
         }
         return Err(ApiError::not_found(
             "no key has this value. To name a key, use CONSUMER/KEY, as shown by `tollgate key list`",
-        ));
+        )
+        .with_code(ErrorCode::KeyNotFound));
     };
     request.consumer.clone_from(&record.consumer.full_name);
     request.remove = Some(short_name(record).to_owned());

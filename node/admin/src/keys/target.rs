@@ -12,9 +12,11 @@ use std::sync::Arc;
 
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::keys::KeyChange;
+use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{Consumer, Grant, ResourceName, Role, Snapshot};
 use tollgate_identity::person;
 
+use crate::forms;
 use crate::names::{Kind, Resolved};
 use crate::principal::Principal;
 
@@ -89,6 +91,18 @@ impl Target {
         if is_own { Ok(target) } else { target.within_scope(request, principal, snapshot) }
     }
 
+    /// Gives a new Consumer this user. Fails if the Consumer exists, and has another.
+    pub(super) fn with_user(self, user: Option<&str>) -> Result<Self, ApiError> {
+        let Some(user) = user else { return Ok(self) };
+        if self.existing.as_ref().is_some_and(|existing| existing.user.as_deref() != Some(user)) {
+            return Err(ApiError::conflict(format!(
+                "the Consumer {} exists, and its user is not {user}",
+                self.name
+            )));
+        }
+        Ok(Self { user: Some(user.to_owned()), ..self })
+    }
+
     /// The team that a new key would have.
     pub(super) fn team(&self) -> Option<&String> {
         self.team.as_ref().or(self.existing.as_ref().and_then(|existing| existing.team.as_ref()))
@@ -157,6 +171,11 @@ impl Target {
         }
         Ok(target)
     }
+}
+
+/// The key of a Consumer in the store.
+pub(crate) fn consumer_key(ResourceName { namespace, name }: &ResourceName) -> ResourceKey {
+    forms::key("Consumer", namespace, name)
 }
 
 /// The name of a user's personal Consumer. A manifest may have named it after the user in lower case.

@@ -40,6 +40,11 @@ use super::forms;
 use super::reply::{Json, JsonResult};
 use super::routing::{self, Editor, Table};
 
+/// The names of all presets.
+pub fn preset_names() -> Vec<&'static str> {
+    Preset::all().into_iter().map(Preset::name).collect()
+}
+
 /// Handles `GET /v1/providers`.
 pub(super) async fn list(AdminRequest { admin, .. }: AdminRequest) -> Json<ProviderList> {
     let config = admin.gateway.config.latest();

@@ -9,6 +9,7 @@ use crate::params::{self, ParamError, Parameter, Values, pairs};
 const DEFAULT_GROUP_BY: &str = "consumer,model,backend,day";
 /// The maximum number of filters and group-by fields combined.
 const MAX_FIELDS: usize = 32;
+const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
 
 #[derive(Debug, Default)]
 pub(super) struct LedgerRequest {
@@ -125,18 +126,19 @@ fn field(name: &str, others: &str) -> Result<Field, ParamError> {
     })
 }
 
+/// What a report can be grouped by, except for tags.
+pub fn grouping_names() -> Vec<&'static str> {
+    Column::ALL.map(Column::name).into_iter().chain(PERIODS.map(|(name, _)| name)).collect()
+}
+
 /// Sets the fields and the period of a query from the value of `group_by`.
 fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
     let mut fields = Vec::new();
     let mut periods = Vec::new();
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-        match name {
-            "hour" => periods.push(Period::Hour),
-            "day" => periods.push(Period::Day),
-            "month" => periods.push(Period::Month),
-            _ => {
-                fields.push(field(name, "hour, day or month").map_err(RequestError::GroupBy)?);
-            }
+        match PERIODS.iter().find(|(known, _)| *known == name) {
+            Some((_, period)) => periods.push(*period),
+            None => fields.push(field(name, "hour, day or month").map_err(RequestError::GroupBy)?),
         }
     }
     // Key names are unique only within a consumer.

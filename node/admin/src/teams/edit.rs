@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::error::{ApiError, ErrorCode};
 use tollgate_admin_types::forms::FormResult;
 use tollgate_admin_types::teams::{OverrideForm, RemoveTeamForm, TeamForm};
 use tollgate_cluster::state::resources::ResourceKey;
@@ -16,6 +16,7 @@ use super::limits::{Holder, TeamBudget};
 use crate::Admin;
 use crate::admin_request::AdminRequest;
 use crate::forms::{self, Written};
+use crate::limit_budgets::LimitHolder;
 use crate::names::{self, Kind};
 use crate::reply::{Json, JsonResult};
 
@@ -135,6 +136,10 @@ pub(crate) async fn remove(
         for holder in [Holder::Team, Holder::Member] {
             TeamBudget { team: &team, holder, resources }.remove(&mut written);
         }
+        for holder in [LimitHolder::team(&team), LimitHolder::members(&team)] {
+            let others = holder.all(resources).filter(|key| !written.delete.contains(key));
+            written.delete.extend(others.collect::<Vec<_>>());
+        }
         if written.delete.is_empty() {
             // Another spelling is only suggested. Otherwise repeating the removal of `Search` would remove `search`.
             let known = declared_name(snapshot, &team);
@@ -156,7 +161,7 @@ pub(crate) async fn remove(
     Ok(Json(result))
 }
 
-pub(super) fn key_of(team: &ResourceName) -> ResourceKey {
+pub(crate) fn key_of(team: &ResourceName) -> ResourceKey {
     forms::key("Team", &team.namespace, &team.name)
 }
 
@@ -171,18 +176,19 @@ fn declared_name(snapshot: &Snapshot, typed: &str) -> String {
 
 /// Fails until the cluster has data format 9. An older node would ignore a Team, and would reject a Budget with an
 /// override that ends.
-fn check_upgraded(admin: &Admin) -> Result<(), ApiError> {
+pub(crate) fn check_upgraded(admin: &Admin) -> Result<(), ApiError> {
     // The store has a history only from that format on.
     match admin.store.history() {
         Some(_) => Ok(()),
         None => {
-            Err(ApiError::conflict("nothing was changed: teams need data format 9; upgrade all nodes first"))
+            Err(ApiError::conflict("nothing was changed: teams need data format 9; upgrade all nodes first")
+                .with_code(ErrorCode::UpgradeNeeded))
         }
     }
 }
 
 /// The Team that results from the form. `None` if it is read-only, and the form changes only the Budgets.
-fn team_manifest(
+pub(crate) fn team_manifest(
     team: &str,
     form: &TeamForm,
     resources: &ResourceMap,
@@ -190,7 +196,7 @@ fn team_manifest(
 ) -> Result<Option<Value>, ApiError> {
     let stored = snapshot.teams.get(team).and_then(|found| resources.get(&key_of(&found.resource)));
     if form.is_new && stored.is_some() {
-        return Err(ApiError::conflict(format!("the team {team} exists")));
+        return Err(ApiError::conflict(format!("the team {team} exists")).with_code(ErrorCode::AlreadyExists));
     }
     let before = stored.and_then(|stored| stored.entry.written.to_raw_json());
     let mut object = match &before {

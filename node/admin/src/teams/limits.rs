@@ -16,7 +16,7 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_runtime::clock;
 
 use crate::forms::{self, Written};
-use crate::names;
+use crate::limit_budgets::read_dollars;
 
 const PERIODS: [&str; 4] = ["day", "week", "month", "year"];
 const DEFAULT_PERIOD: &str = "month";
@@ -126,7 +126,7 @@ impl TeamBudget<'_> {
         LimitForm { limit, every }: &LimitForm,
         written: &mut Written,
     ) -> Result<(), ApiError> {
-        let Some(limit) = read_dollars(limit)? else {
+        let Some(limit) = read_dollars("limit", limit)? else {
             self.remove(written);
             return Ok(());
         };
@@ -196,7 +196,7 @@ impl TeamBudget<'_> {
                 self.team
             )));
         };
-        let limit = read_dollars(&form.limit)?;
+        let limit = read_dollars("limit", &form.limit)?;
         let until = form.until.as_deref().map(str::trim).filter(|until| !until.is_empty());
         let bucket = json!({self.holder.dimension(): value});
 
@@ -242,18 +242,6 @@ fn end_of(entry: &Value) -> Option<Timestamp> {
 
 fn has_ended(entry: &Value) -> bool {
     end_of(entry).is_some_and(|end| end <= clock::now())
-}
-
-/// Reads an amount of dollars, with or without its currency, as nano-USD. Returns `None` for a blank text.
-fn read_dollars(text: &str) -> Result<Option<u64>, ApiError> {
-    let text = names::clean(text);
-    if text.is_empty() {
-        return Ok(None);
-    }
-    let is_number = text.chars().all(|letter| letter.is_ascii_digit() || ".,_".contains(letter));
-    let amount = if is_number { format!("{text} USD") } else { text.clone() };
-    let invalid = |expected| ApiError::bad_request(format!("limit: expected {expected}, got `{text}`"));
-    tollgate_crds::read_amount(&amount, &Unit::Cost).map(Some).map_err(invalid)
 }
 
 /// Reads when an override ends: an RFC 3339 time, or a date, which means the end of that day in `zone`.

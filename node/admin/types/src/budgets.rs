@@ -10,8 +10,11 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
 use tollgate_ratelimit::unit::Unit;
 
+use crate::limits::{AmountText, Period};
 use crate::regions::MissingRegion;
 use crate::{Extensible, schemas};
+
+pub const PATH: &str = "/v1/budgets";
 
 /// One page of the budgets.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -96,6 +99,37 @@ pub struct BucketStatus {
     /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
     pub forfeited: u64,
     pub adjusted: i64,
+}
+
+/// Creates or changes a Budget. What is absent stays as it is.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BudgetForm {
+    /// `NAME` or `NAMESPACE/NAME`.
+    pub name: String,
+    /// The limit of each bucket, such as `250 USD`, or `10M` with a `unit`.
+    pub limit: AmountText,
+    /// What is counted, such as `requests` or `totalTokens`. A new Budget defaults to `cost`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// When the Budget resets. A new one defaults to `month`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
+    /// Instead of `period`: the Budget refills by its limit within this duration, such as `1m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolling: Option<String>,
+    /// The dimensions that split it into buckets, such as `user`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per: Option<Vec<String>>,
+    /// The Budget applies only to this team. Without any condition, it applies to all requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub models: Option<Vec<String>>,
 }
 
 /// A request to stop counting forfeited amounts as spent.

@@ -25,6 +25,8 @@ pub struct Forecast {
 pub struct BucketForecast {
     pub budget: String,
     pub r#for: String,
+    /// The key, as `CONSUMER/KEY`, if the budget is one of its own limits.
+    pub api_key: Option<String>,
     /// The name of the budget's unit.
     pub counts: String,
     #[schemars(with = "schemas::Enforcement")]

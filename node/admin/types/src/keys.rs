@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::limits::Limits;
 use crate::resources::ChangeResult;
 use crate::revocation::RevocationReport;
 
@@ -21,6 +22,7 @@ pub struct KeyChange {
     /// If `end` or `remove` names that key too, the new one replaces it, and continues its buckets and overrides.
     /// Without a `name`, the next free one is used. Without a value, a key is generated.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<crate::schemas::AddedKeySpec>")]
     pub add: Option<Map<String, Value>>,
     /// A key to expire: its `name` and `notAfter`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,4 +98,12 @@ pub struct KeyStatus {
     pub revoked: bool,
     /// Whether the key is refused until its owner signs in: see `confirmWithin` of the SignIn.
     pub lapsed: bool,
+    pub suspended: bool,
+    /// The ID that its creator gave it.
+    pub id: Option<String>,
+    /// Null if it is not known.
+    pub created_ms: Option<u64>,
+    pub limits: Limits,
+    /// What it has spent in the period of its budget, or else in this month (UTC). Null if that is not known.
+    pub spent_nano_usd: Option<u64>,
 }

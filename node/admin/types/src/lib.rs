@@ -30,12 +30,16 @@ pub mod guardrails;
 pub mod history;
 pub mod incidents;
 pub mod inventory;
+pub mod key_lifecycle;
 pub mod keys;
 pub mod kubernetes;
 pub mod ledger;
+pub mod limits;
 pub mod models;
 pub mod nodes;
 pub mod offboard;
+mod patch;
+pub mod prices;
 pub mod providers;
 pub mod pseudonymize;
 pub mod reconciliation;
@@ -54,6 +58,7 @@ pub mod teams;
 pub mod tokens;
 
 pub use self::extensible::Extensible;
+pub use self::patch::Patch;
 
 #[cfg(test)]
 mod compatibility_test;

@@ -10,6 +10,7 @@ use crate::effects::Effects;
 /// The base path of the resource endpoints.
 pub const PATH: &str = "/v1/resources";
 pub const DIFF_PATH: &str = "/v1/diff";
+pub const EXPORT_PATH: &str = "/v1/export";
 /// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
 pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
 
@@ -42,6 +43,23 @@ pub struct ResourceStatus {
     pub problems: Vec<ConfigProblem>,
     /// The resource as it was written, without secrets.
     pub object: Value,
+}
+
+/// One page of the resources as a file that can be applied.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Export {
+    /// YAML documents, each of which starts with `---`.
+    pub manifests: String,
+    /// The variables that the manifests need.
+    pub variables: Vec<String>,
+    /// The variables that stand for secrets. A cluster that has these secrets does not need them.
+    pub secrets: Vec<String>,
+    /// The number of resources that are left out, because files or Kubernetes define them.
+    pub left_out: usize,
+    /// The value of `after` for the next page. Omitted on the last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// The result of applying or deleting resources.

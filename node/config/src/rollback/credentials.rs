@@ -103,7 +103,7 @@ impl<'a> LiveCredentials<'a> {
     }
 
     /// Like `restrict`, for a Consumer. Leaves out the API keys and subjects that are not valid now, and keeps the
-    /// current expiry of each key that has one.
+    /// current expiry or suspension of each key that has one.
     fn restrict_consumer(
         &self,
         key: &ResourceKey,
@@ -136,6 +136,10 @@ impl<'a> LiveCredentials<'a> {
             if !live["notAfter"].is_null() && live["notAfter"] != expanded["notAfter"] {
                 withheld.push(format!("the old expiry of the key {key_name}"));
                 restored["notAfter"] = live["notAfter"].clone();
+            }
+            if live["suspended"] == true && expanded["suspended"] != true {
+                withheld.push(format!("the use of the suspended key {key_name}"));
+                restored["suspended"] = true.into();
             }
             manifest.keys.push(restored);
         }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use http::{HeaderValue, header};
+use tollgate_config::people::Inactive;
 use tollgate_crds::{Consumer, ConsumerTable, KeyRecord, RequestScope};
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
@@ -87,18 +88,20 @@ fn named_identity(
             Ok(key.clone())
         }
         // A consumer with a token subject can authenticate without any key.
-        Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => Ok(keyless(consumer)),
+        Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => {
+            Ok(KeyRecord::keyless(Arc::clone(consumer)))
+        }
         Named::Consumer(consumer) if takes_keys => {
             // One usable key is enough.
             let verdicts = consumers.keys_of(consumer).map(check);
             verdicts.reduce(Result::or).unwrap_or(Err(refusal))?;
-            Ok(keyless(consumer))
+            Ok(KeyRecord::keyless(Arc::clone(consumer)))
         }
         Named::Key(_) | Named::Consumer(_) => Err(refusal),
     }
 }
 
-/// Fails if the key is revoked or expired, or if the route has a list of `clients` that lacks it.
+/// Fails if the key is revoked, expired or suspended, or if the route has a list of `clients` that lacks it.
 /// Expiry is not checked if the route has such a list.
 fn check_key(
     key: &KeyRecord,
@@ -111,10 +114,8 @@ fn check_key(
     if clients.is_none() && key.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) {
         return Err(Refusal::ExpiredKey(Box::new(key.clone())));
     }
+    if key.is_suspended {
+        return Err(Inactive::Suspended.into());
+    }
     Ok(())
-}
-
-/// The identity of a consumer without a particular key, which an empty key name stands for.
-fn keyless(consumer: &Arc<Consumer>) -> KeyRecord {
-    KeyRecord { consumer: Arc::clone(consumer), key: "".into(), not_after_s: None, allowlist: None }
 }

@@ -75,6 +75,14 @@ impl BudgetStatus {
         self.limit.saturating_sub(self.spent)
     }
 
+    /// When the whole limit is available again, in RFC 3339. Windows end on whole seconds, so rounding to the nearest
+    /// second hides the time that has passed since the status was read.
+    pub fn resets_at(self, now_ms: u64) -> Option<String> {
+        let at_ms = now_ms.checked_add(self.until_ms?)?;
+        let seconds = i64::try_from(at_ms.checked_add(500)? / 1_000).ok()?;
+        Some(jiff::Timestamp::from_second(seconds).ok()?.to_string())
+    }
+
     /// What is left, in thousandths of the limit.
     pub(super) fn thousandths_left(self) -> u128 {
         u128::from(self.left()) * 1_000 / u128::from(self.limit.max(1))

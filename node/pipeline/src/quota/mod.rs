@@ -19,8 +19,7 @@ pub(crate) mod wait;
 
 pub use account::is_free;
 pub(crate) use account::{Account, Billing, Circumstances, Delivery, Pricing, RowContext, source_of};
-pub(crate) use budget_status::BudgetStatus;
-pub use budget_status::budget_status_of_key;
+pub use budget_status::{BudgetStatus, budget_status_of_key};
 pub(crate) use local_buckets::{
     AccountRequest, AccountSource, LocalBucketError, account, has_switched, invalidate,
 };

@@ -306,6 +306,7 @@ impl Refusal {
             Self::UnknownKey => "unknown_key",
             Self::ExpiredKey(_) => "expired_key",
             Self::Inactive(Inactive::Lapsed, _) => "lapsed_key",
+            Self::Inactive(Inactive::Suspended, _) => "suspended_key",
             Self::Inactive(Inactive::Offboarded | Inactive::Ended, _) => "offboarded",
             Self::Forbidden { .. } => "barred",
             Self::Denied { .. } => "denied",

@@ -6,7 +6,7 @@ use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use serde_json::{Value, json};
 
 use super::site::{BUDGETS, Site, TEAMS, budget};
-use super::survey::{ALIASES, MODELS, Survey};
+use super::survey::{ALIASES, Access, MODELS, Survey};
 
 const PROVIDERS: [&str; 2] = ["house", "spare"];
 /// Each key is tried at each model after each action, so their number is limited.
@@ -16,7 +16,7 @@ const MAX_KEYS: usize = 10;
 pub(super) enum Request {
     /// The arguments of `tollgate`.
     Command(Vec<String>),
-    /// A path of the admin API and a body, as the console sends them.
+    /// A path of the admin API or of LiteLLM's calls, and a body.
     Form(&'static str, Value),
 }
 
@@ -45,16 +45,17 @@ pub(super) struct Chooser<'a> {
     pub(super) step: usize,
 }
 
-impl Chooser<'_> {
+impl<'a> Chooser<'a> {
     pub(super) fn choose(&mut self) -> Action {
         if self.survey.len() < MAX_KEYS && self.rng.random_ratio(1, 3) {
             let (request, extends) = self.new_key();
             return Action { request, new_key: Some(extends) };
         }
-        let request = match self.rng.random_range(0..10) {
+        let request = match self.rng.random_range(0..13) {
             0..3 => self.change_provider(),
             3..7 => self.change_routing(),
             7 | 8 => self.change_team(),
+            9 | 10 => self.change_key(),
             _ => self.change_policy(),
         };
         Action { request, new_key: None }
@@ -115,11 +116,33 @@ impl Chooser<'_> {
         }
     }
 
+    /// Gives a key limits that are too ample to bind, or removes them.
+    fn change_key(&mut self) -> Request {
+        let key = self.editable_key().0.clone();
+        let limit = self.pick(&["100000", "none"]);
+        match self.rng.random_range(0..3) {
+            0 => command(&["key", "update", &key, "--rpm", limit, "--metadata", r#"{"team": "other"}"#]),
+            1 => command(&["key", "resume", &key]),
+            _ => Request::Form(
+                "/v1/keys/update",
+                json!({"name": key, "limits": {"tokens_per_minute": 1_000_000_000}}),
+            ),
+        }
+    }
+
+    fn editable_key(&mut self) -> (&'a String, &'a Access) {
+        // Alice's key is in a file.
+        self.survey.iter().filter(|(key, _)| !key.starts_with("alice/")).choose(self.rng).unwrap()
+    }
+
     fn change_policy(&mut self) -> Request {
         let (name, selection) = self.pick(&BUDGETS);
-        match self.rng.random_range(0..3) {
+        match self.rng.random_range(0..6) {
             0 => command(&["rollback"]),
             1 => command(&["delete", "budget", name]),
+            2 => command(&["budget", "set", name, "1000", "--team", self.pick(&TEAMS)]),
+            3 => command(&["budget", "set", name, "1000", "--model", self.pick(&MODELS)]),
+            4 => command(&["prices", "set", self.pick(&MODELS), "--input", "1", "--output", "2"]),
             _ => {
                 let narrowed = budget(name, &format!("{selection}, organization: acme"));
                 command(&["apply", "-f", &self.site.write("budget.yaml", &narrowed)])
@@ -131,10 +154,9 @@ impl Chooser<'_> {
         let team = self.pick(&TEAMS);
         let typed = self.typed(team);
         let person = format!("person-{}@example.com", self.step);
-        // Alice's key is in a file.
-        let (key, access) =
-            self.survey.iter().filter(|(key, _)| !key.starts_with("alice/")).choose(self.rng).unwrap();
-        match self.rng.random_range(0..7) {
+        let (key, access) = self.editable_key();
+        let id = format!("cus_N{}", self.step);
+        match self.rng.random_range(0..11) {
             0 => (command(&["key", "create", &person, "--team", &typed]), Extends::Team(team)),
             1 => (
                 Request::Form("/v1/keys", json!({"consumer": person, "team": typed, "add": {}})),
@@ -153,6 +175,22 @@ impl Chooser<'_> {
                 };
                 (command(&["key", "create", &owner]), Extends::Consumer(access.consumer.clone()))
             }
+            5 => (
+                command(&["key", "create", "--id", &id, "--team", &typed, "--rpm", "100000"]),
+                Extends::Team(team),
+            ),
+            6 => (
+                Request::Form(
+                    "/v1/keys/create",
+                    json!({"consumer": access.consumer, "id": id, "limits": {"models": ["*"]}}),
+                ),
+                Extends::Consumer(access.consumer.clone()),
+            ),
+            7 => (
+                Request::Form("/key/generate", json!({"team_id": typed, "models": ["all-proxy-models"]})),
+                Extends::Team(team),
+            ),
+            8 => (Request::Form("/v1/keys/replace", json!({"name": key})), Extends::Key(key.clone())),
             _ => (
                 command(&["key", "replace", key, "--until", self.pick(&["0s", "1h"])]),
                 Extends::Key(key.clone()),

@@ -1,6 +1,7 @@
 //! After each random action, the policies that bind a caller at a real model are no fewer than before. A new model,
 //! alias or key has those of what it extends. The only excuse is that both the action and its dry run name the policy.
 
+use serde_json::json;
 use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
@@ -90,7 +91,7 @@ async fn play(site: &mut Site, seed: u64) {
 async fn preview(site: &Site, action: &Action) -> Option<String> {
     let option = match &action.request {
         Request::Command(arguments) if arguments[0] == "key" => return None,
-        Request::Form("/v1/keys", _) => return None,
+        Request::Form(path, _) if path.contains("/key") => return None,
         Request::Command(_) => "--dry-run",
         Request::Form(..) => "?dry-run=true",
     };
@@ -105,6 +106,13 @@ async fn send(site: &Site, request: &Request, option: &str) -> (bool, String) {
             let (code, output) = site.command(&arguments.collect::<Vec<_>>()).await;
             (code == 0, output)
         }
+        Request::Form(path, body) if path.starts_with("/key/") => {
+            let token = json!({"name": format!("script-{}", rand::random::<u32>()), "role": "admin"});
+            let token = site.gateway().admin.send(&post("/v1/tokens", &token)).await.expect(200).json();
+            let bearer = format!("Bearer {}", token["token"].as_str().unwrap());
+            let response = site.gateway().send(&post(path, body).header("authorization", &bearer)).await;
+            (response.status == 200, response.text().to_owned())
+        }
         Request::Form(path, body) => {
             let response = site.gateway().admin.send(&post(&format!("{path}{option}"), body)).await;
             (response.status == 200, response.text().to_owned())
@@ -115,7 +123,7 @@ async fn send(site: &Site, request: &Request, option: &str) -> (bool, String) {
 /// Adds the key that `output` shows to the site's keys.
 async fn add_key(site: &mut Site, output: &str) {
     let secret = secret_in(output).unwrap_or_else(|| panic!("no key in {output}"));
-    let request = post("/v1/explain", &serde_json::json!({"model": "assistant", "key": secret}));
+    let request = post("/v1/explain", &json!({"model": "assistant", "key": secret}));
     let explained = site.gateway().admin.send(&request).await.expect(200).json();
     let name = explained["key"].as_str().unwrap_or_else(|| panic!("{explained}"));
     site.keys.insert(name.trim_start_matches("default/").to_owned(), secret.to_owned());

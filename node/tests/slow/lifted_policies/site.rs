@@ -47,7 +47,8 @@ impl Site {
     pub(super) async fn start() -> Self {
         let provider = MockProvider::start(&["--strict"]).await;
         let variables = readme_variables(&format!("http://{}", provider.address()));
-        let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        let variables = variables.iter().map(|(name, value)| (*name, value.as_str()));
+        let variables: Vec<_> = variables.chain([("TOLLGATE_LITELLM_API", "true")]).collect();
         let cluster = Cluster::with(readme_configuration(), &variables).await;
         let keys = [("alice/key-1".to_owned(), "sk-alice".to_owned())].into();
         let mut site = Self { cluster, node: 0, keys, provider, directory: tempfile::tempdir().unwrap() };

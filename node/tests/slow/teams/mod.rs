@@ -5,6 +5,7 @@
 mod browser;
 mod budgets;
 mod escalation;
+mod key_limits;
 mod keys;
 mod leavers;
 mod limits;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tollgate_cluster::wallet::{ConfigAge, NodeWallet};
 use tollgate_config::ActiveConfig;
+use tollgate_config::people::Inactive;
 use tollgate_ratelimit::budget::Enforcement;
 
 use crate::call::plan::{Plan, Routed};
@@ -45,11 +46,17 @@ pub(super) async fn check(
     if Arc::ptr_eq(&latest, &plan.config) { Ok(()) } else { check_caller(plan, &latest) }
 }
 
-/// Fails if `latest` has revoked the caller's key, or has offboarded its user.
+/// Fails if `latest` has revoked or suspended the caller's key, or has offboarded its user.
 fn check_caller(Plan { config, caller, .. }: &Plan, latest: &ActiveConfig) -> Result<(), Refusal> {
     let hash = caller.api_key.as_ref().and_then(|key| config.snapshot.consumers.hash_of(key));
-    if hash.is_some_and(|hash| !latest.snapshot.consumers.is_enabled(&hash)) {
-        return Err(Refusal::UnknownKey);
+    if let Some(hash) = hash {
+        let consumers = &latest.snapshot.consumers;
+        if !consumers.is_enabled(&hash) {
+            return Err(Refusal::UnknownKey);
+        }
+        if consumers.by_hash(&hash).is_some_and(|record| record.is_suspended) {
+            return Err(Inactive::Suspended.into());
+        }
     }
     if let Some(user) = caller.consumer.authenticated().and_then(|consumer| consumer.user.as_ref()) {
         latest.people.check_user(user)?;

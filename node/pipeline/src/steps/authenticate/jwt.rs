@@ -14,7 +14,7 @@ use tollgate_identity::key_sets::{Freshness, KeySetCache};
 use tollgate_identity::person;
 use tollgate_identity::token::{Token, TokenError};
 
-use super::{Authentication, is_own_credential, keyless_identity, now_s, token_refusal};
+use super::{Authentication, is_own_credential, now_s, token_refusal};
 use crate::refusal::Refusal;
 use crate::steps::authenticate::Realm;
 
@@ -129,7 +129,7 @@ fn identity(
     // A tenant's Consumer must not claim the clients of other routes.
     let consumer = consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
     if let Some(consumer) = consumer {
-        return Ok(keyless_identity(Arc::clone(consumer)));
+        return Ok(KeyRecord::keyless(Arc::clone(consumer)));
     }
     if let Some(of_key) = of_key {
         return Ok(of_key);
@@ -160,14 +160,14 @@ pub(super) fn person_identity(
     })?;
     let consumer = person::consumer(&config.snapshot, sign_in, &person)
         .map_err(|error| Refusal::BadToken { reason: error.reason() })?;
-    Ok(Some(keyless_identity(consumer)))
+    Ok(Some(KeyRecord::keyless(consumer)))
 }
 
 /// Creates an identity for a JWT subject that matches no Consumer.
 fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> KeyRecord {
     let namespace = issuer.namespace();
     let is_tenant = config.snapshot.tenants.has_issuer(issuer);
-    keyless_identity(Arc::new(tollgate_crds::Consumer {
+    KeyRecord::keyless(Arc::new(tollgate_crds::Consumer {
         name: ResourceName::new(namespace, subject),
         full_name: format!("{}/{subject}", issuer.name),
         organization: None,

@@ -184,7 +184,7 @@ pub(crate) fn check_identity(
     call: &Call,
 ) -> Result<(), Refusal> {
     let inactive = |reason| Refusal::Inactive(reason, Some(Box::new(identity.clone())));
-    config.check_user(identity, person::is_own_consumer).map_err(inactive)?;
+    config.check_active(identity, person::is_own_consumer).map_err(inactive)?;
     if identity.consumer.bound_by.as_ref().is_some_and(|team| team.is_invalid) {
         let reason = "a Team resource is invalid, so the limits of your team are unknown".to_owned();
         return Err(Refusal::Denied { reason, client: Some(Box::new(identity.clone())) });
@@ -216,11 +216,6 @@ fn authenticate_policy_key(
         auth.headers.push((name.clone(), id));
     }
     Ok(())
-}
-
-/// The identity of a client that authenticated with a token or a certificate instead of an API key.
-fn keyless_identity(consumer: Arc<tollgate_crds::Consumer>) -> KeyRecord {
-    KeyRecord { consumer, key: "".into(), not_after_s: None, allowlist: None }
 }
 
 /// Authenticates a Consumer by API key, by a token from `tollgate token`, or by a JWT from an issuer that any policy
@@ -255,7 +250,7 @@ async fn authenticate_consumer(
                 let subject = token.subject().map_err(token_refusal)?;
                 if let Some(consumer) = consumer_of_token(config, issuer, token.issuer(), subject) {
                     let source = KeySource::Header { name, prefix: prefix.into() };
-                    return Ok((keyless_identity(Arc::clone(consumer)), source));
+                    return Ok((KeyRecord::keyless(Arc::clone(consumer)), source));
                 }
                 // The request may name a model alias that the person's Team defines, which matches no rule. The person
                 // is accepted here to resolve the alias. The rule of the real model then authenticates the token again.
@@ -283,7 +278,7 @@ fn authenticate_person(gateway: &Gateway, config: &ActiveConfig, token: &str) ->
             config.people.check_session(&person)?;
             person::consumer(&config.snapshot, sign_in, &person)
                 .map_err(|error| refusal(error.reason()))
-                .map(keyless_identity)
+                .map(KeyRecord::keyless)
         }
         Err(InvalidToken::Expired) => {
             Err(refusal("the token has expired; `tollgate token` prints a new one"))

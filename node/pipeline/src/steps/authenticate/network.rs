@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tollgate_crds::{Access, AccessRequest, ConsumerTable, KeyRecord, ResourceName};
 
-use super::{Authentication, keyless_identity};
+use super::Authentication;
 use crate::call::client::{ClientCertificate, RequestOrigin};
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
@@ -64,7 +64,7 @@ impl VerifiedCertificate<'_> {
             );
             return Err(Refusal::BadCertificate { reason });
         };
-        Ok(keyless_identity(Arc::clone(consumer)))
+        Ok(KeyRecord::keyless(Arc::clone(consumer)))
     }
 }
 
