@@ -18,11 +18,11 @@ macro_rules! modules {
 /// The path and the source of each JavaScript module.
 const MODULES: &[(&str, &str)] = &modules! {
     "api" "audit" "budget_editor" "budgets" "charts" "cluster" "content" "dialog" "diff" "dom" "download"
-    "fields" "filters" "format" "guardrails" "health" "history" "incidents" "keys" "location" "main"
-    "mcp_servers" "models" "overview" "panel" "price_form" "provider_actions" "provider_fields"
+    "fields" "filters" "format" "guardrails" "health" "history" "incidents" "key_forms" "keys" "location" "main"
+    "mcp_servers" "models" "names" "overview" "panel" "price_form" "provider_actions" "provider_fields"
     "provider_form" "providers" "request" "requests" "resource_state" "review" "routing" "routing_form"
     "session" "setup" "snippets" "start" "suggestions" "team" "team_forms" "team_import" "teams" "trial"
-    "undo" "usage" "widgets" "wizard" "yaml"
+    "undo" "usage" "vitals" "widgets" "wizard" "yaml"
 };
 /// The rules for narrow screens come last, because they override the others.
 const STYLE: &str = concat!(

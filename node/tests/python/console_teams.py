@@ -100,7 +100,7 @@ def markup_stays_text_and_a_change_is_undone(page):
     click(page, "Set limits of the team")
     page.fill("dialog [name=budget]", "40")
     click(page, "Review")
-    expect(page.locator("#review")).to_contain_text("spec.limit")
+    expect(page.locator("#review")).to_contain_text("Limit")
     expect(page.locator("#team-limits")).to_contain_text("$100.00 per month")
     inspect(page, "review-limit")
     save(page, "40")

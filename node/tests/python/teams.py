@@ -13,7 +13,7 @@ import threading
 import urllib.error
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from console_pages import inspect, open_page, press, visit
+from console_pages import click, inspect, open_page, press, visit
 from playwright.sync_api import expect, sync_playwright
 from processes import TOLLGATE, WORK, Node, address, start, until
 
@@ -196,7 +196,8 @@ def lead_sees_only_their_team(page, nodes):
     with page.expect_download() as download:
         page.click("#csv")
     rows = list(csv.DictReader(download.value.path().read_text("utf-8-sig").splitlines()))
-    assert [row["consumer"] for row in rows] == page.locator("#spenders a").all_inner_texts(), rows
+    names = [row["consumer"].removeprefix("default/").replace("-at-", "@") for row in rows]
+    assert names == page.locator("#spenders a").all_inner_texts(), rows
 
     visit(page, "Budgets")
     page.locator("#budgets tr", has_text="mia@").get_by_role("button", name="Grant").click()
@@ -225,6 +226,46 @@ def lead_sees_only_their_team(page, nodes):
     inspect(page, "sign-in")
 
 
+def admin_serves_a_customer(page, nodes):
+    visit(page, "Keys")
+    click(page, "New key")
+    page.fill("dialog [name=id]", "cus_Nffr8Fe")
+    page.fill("dialog [name=budget]", "50")
+    page.fill("dialog [name=rpm]", "60")
+    click(page, "Create")
+    key = page.inner_text("#created pre")
+    click(page, "Done")
+    until("the key on all nodes", lambda: all(status(node, key) == 200 for node in nodes))
+    page.fill("[name=keys_search]", "cus_Nffr8Fe")
+    expect(page.locator("#keys tbody tr")).to_have_text([re.compile(r"\$50.00 per month60 requests/min.*under a day")])
+    click(page, "Edit cus_Nffr8Fe")
+    page.fill("dialog [name=rpm]", "")
+    click(page, "Save")
+    expect(page.locator("#keys tbody")).not_to_contain_text("requests/min")
+    click(page, "Suspend cus_Nffr8Fe")
+    click(page, "Suspend the key")
+    expect(page.locator("#keys tbody")).to_contain_text("suspended")
+    assert status(nodes[-1], key) == 401
+
+    visit(page, "Usage")
+    page.select_option("[name=by]", "key")
+    page.fill("[name=key]", "cus_*")
+    page.keyboard.press("Enter")
+    expect(page.locator("#spenders a")).to_have_text(["cus_Nffr8Fe"])
+    for title in ["Overview", "Keys", "Budgets", "Requests", "History", "Audit log"]:
+        visit(page, title)
+        assert not re.search(r"-at-example|-[0-9a-f]{12}\b|\bspec\.", page.inner_text("main")), page.inner_text("main")
+
+    page.set_viewport_size({"width": 375, "height": 800})
+    expect(page.locator("#pages")).to_be_hidden()
+    expect(page.locator("#filters")).to_be_hidden()
+    click(page, "Menu")
+    visit(page, "Overview")
+    expect(page.locator("#traffic .figure").first).to_be_in_viewport()
+    expect(page.locator("#health")).to_contain_text("healthy")
+    page.set_viewport_size({"width": 1280, "height": 800})
+
+
 def admin_pages_and_filters(page):
     page.goto(URL)
     page.fill("#token", "wrong")
@@ -238,14 +279,14 @@ def admin_pages_and_filters(page):
         inspect(page, title)
     visit(page, "Keys")
     expect(page.locator("#keys-pager")).to_contain_text("1–15 of 41")
-    first_page = page.locator("#keys td.text").all_inner_texts()
+    first_page = page.locator("#keys td.text a").all_inner_texts()
     with page.expect_request(lambda request: "/v1/keys?" in request.url and "after=" in request.url):
         page.locator("#keys-pager").get_by_role("link", name="Next").click()
     expect(page.locator("#keys-pager")).to_contain_text("16–30 of 41")
-    assert len({*first_page, *page.locator("#keys td.text").all_inner_texts()}) == 30
+    assert len({*first_page, *page.locator("#keys td.text a").all_inner_texts()}) == 30
     page.fill("#filters [name=team]", "zebra-7")
     page.keyboard.press("Enter")
-    expect(page.locator("#keys td.text")).to_have_text(["zebra-7/key-1"])
+    expect(page.locator("#keys td.text a")).to_have_text(["zebra-7/key-1"])
     visit(page, "Usage")
     page.select_option("[name=by]", "team")
     for label in ["16–30", "31–41"]:
@@ -254,12 +295,12 @@ def admin_pages_and_filters(page):
     visit(page, "Budgets")
     expect(page.locator("#budgets-pager")).to_contain_text("1–15 of 42")
     page.fill("[name=budgets_search]", "zebra-39")
-    expect(page.locator("#budgets td.text")).to_have_text(["teams, team=zebra-39"])
+    expect(page.locator("#budgets td.text")).to_have_text(["teams, team zebra-39"])
     page.fill("[name=budgets_search]", "")
     page.fill("#filters [name=team]", "zebra-7")
     page.wait_for_timeout(500)  # The search's delayed refresh must not erase what is being typed.
     page.keyboard.press("Enter")
-    expect(page.locator("#budgets td.text")).to_have_text(["teams, team=zebra-7"])
+    expect(page.locator("#budgets td.text")).to_have_text(["teams, team zebra-7"])
 
 
 def admin_lowers_a_limit(page, nodes):
@@ -297,13 +338,13 @@ def admin_lowers_a_limit(page, nodes):
 def admin_undoes_a_change(page, nodes):
     visit(page, "History")
     newest = page.locator("#history tbody tr").first
-    expect(newest).to_contain_text("Budget default/calls deleted")
+    expect(newest).to_contain_text("Budget calls deleted")
     newest.get_by_role("button", name="Show").click()
-    expect(page.locator("#revision")).to_contain_text("spec.limit")
+    expect(page.locator("#revision")).to_contain_text("Limit")
     inspect(page, "revision")
     page.keyboard.press("Escape")
     newest.get_by_role("button", name="Undo").click()
-    expect(page.locator("#rollback")).to_contain_text("Budget default/calls created")
+    expect(page.locator("#rollback")).to_contain_text("Budget calls created")
     inspect(page, "rollback")
     page.get_by_role("button", name="Roll back").click()
     expect(newest).to_contain_text("rollback")
@@ -326,6 +367,7 @@ def main():
         admin_pages_and_filters(page)
         admin_lowers_a_limit(page, nodes)
         admin_undoes_a_change(page, nodes)
+        admin_serves_a_customer(page, nodes)
     assert not errors, errors
 
 

@@ -1,10 +1,11 @@
 // The page Audit log: who changed or read what, and when.
 
 import { get } from "./api.mjs";
-import { faint, table } from "./dom.mjs";
+import { faint, h, table } from "./dom.mjs";
 import { filterBar, textFilter } from "./filters.mjs";
 import { when } from "./format.mjs";
 import { chosen, filters, PAGE_ROWS, pageOf, pager } from "./location.mjs";
+import { readable, readableDetail } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 
 export const auditPage = () => {
@@ -17,7 +18,13 @@ export const auditPage = () => {
     });
     const rows = changes
       .slice(end - PAGE_ROWS, end)
-      .map((one) => [faint(when(one.at_ms)), one.by, one.action, one.resource, one.detail]);
+      .map((one) => [
+        faint(when(one.at_ms)),
+        one.by,
+        one.action,
+        readable(one.resource),
+        h("span", { title: one.detail }, readableDetail(one.detail)),
+      ]);
     return [
       table(["Time", ["By", "wrap"], "Action", ["Resource", "text"], ["Detail", "text"]], rows, "No change matches."),
       pager("audit", changes.length, { isOpenEnded: true }),

@@ -6,8 +6,9 @@ import { ask, open } from "./dialog.mjs";
 import { budgetEffect } from "./diff.mjs";
 import { badge, button, copyable, faint, h, labelled, notes, replace, select, table } from "./dom.mjs";
 import { searchBox } from "./filters.mjs";
-import { shortName, words } from "./format.mjs";
+import { words } from "./format.mjs";
 import { chosen, pageQuery, pager } from "./location.mjs";
+import { budgetName, keyName, readable } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
 import { knownSpelling } from "./suggestions.mjs";
@@ -19,7 +20,7 @@ const WINDOWS = ["month", "week", "day", "hour", "minute", "year"];
 const DIMENSIONS = ["team", "user", "consumer", "apiKey", "model", "session"];
 
 /** @type {(resource: Resource) => string} */
-const nameOf = ({ namespace, name }) => shortName(`${namespace}/${name}`);
+const nameOf = ({ namespace, name, object }) => budgetName(`${namespace}/${name}`, object.spec?.match);
 
 /** @type {(resource: Resource) => string} */
 const pathOf = ({ namespace, name }) =>
@@ -31,7 +32,7 @@ const sourceOf = ({ source, at }) =>
 
 /** @type {(spec: BudgetSpec) => string} */
 const windowOf = ({ window }) =>
-  window?.every ? `per ${window.every}` : window?.rolling ? `rolling ${window.rolling}` : "in total";
+  window?.every ? `per ${window.every}` : window?.rolling ? `per ${window.rolling}, rolling` : "in total";
 
 /**
  * The Budget that a form describes. What the form does not show is kept from `old`.
@@ -211,8 +212,11 @@ const view = (resource) => {
 /** @type {(resource: Resource) => Child[]} */
 const rowOf = (resource) => {
   const [spec, name] = [resource.object.spec ?? {}, nameOf(resource)];
-  const scope = Object.entries(spec.match ?? {}).map(
-    ([field, value]) => `${words(field)} ${typeof value === "string" ? value : JSON.stringify(value)}`,
+  const { consumer, apiKey, ...others } = spec.match ?? {};
+  const isOfKey = typeof consumer === "string" && typeof apiKey === "string";
+  const conditions = isOfKey ? { key: keyName({ consumer, key: apiKey }), ...others } : (spec.match ?? {});
+  const scope = Object.entries(conditions).map(
+    ([field, value]) => `${words(field)} ${typeof value === "string" ? readable(value) : JSON.stringify(value)}`,
   );
   /** @type {(text: string, act: (resource: Resource) => void) => HTMLElement} */
   const action = (text, act) =>

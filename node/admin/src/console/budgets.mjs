@@ -7,13 +7,18 @@ import { burnDown } from "./charts.mjs";
 import { ask } from "./dialog.mjs";
 import { badge, bar, button, copyable, faint, h, labelled, notes, table } from "./dom.mjs";
 import { callerFilters, filterBar, searchBox, textFilter } from "./filters.mjs";
-import { amount, period, shortName, when, words } from "./format.mjs";
+import { amount, period, when, words } from "./format.mjs";
 import { CALLERS, changed, chosen, filters, link, pageQuery, pager, pageUrl } from "./location.mjs";
+import { bucketName, budgetName } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { me, seesAll } from "./session.mjs";
 
 /** @type {(bucket: Bucket) => string} */
-const nameOf = (bucket) => `${shortName(bucket.budget)}, ${bucket.for}`;
+const nameOf = (bucket) => {
+  const [, consumer, apiKey] = bucket.api_key?.match(/^(.*)\/(.*)$/) ?? [];
+  const name = budgetName(bucket.budget, { consumer, apiKey });
+  return bucket.api_key && bucket.for === "everybody" ? name : `${name}, ${bucketName(bucket.for)}`;
+};
 
 /** @type {(bucket: Bucket) => string} */
 const renewal = ({ refill, counts, is_rate, from_ms, until_ms, enforcement }) => {

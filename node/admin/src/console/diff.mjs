@@ -3,6 +3,7 @@
 
 import { badge, copyable, faint, h, notes, table } from "./dom.mjs";
 import { amount, count, counted } from "./format.mjs";
+import { bucketName, fieldName, readable } from "./names.mjs";
 
 /** An import may change thousands of resources. */
 const MAX_RESOURCES = 20;
@@ -13,14 +14,14 @@ const TONES = { created: "good", deleted: "bad" };
 /** @type {(change: ResourceChange) => Child} */
 const resourceDiff = ({ resource, action, fields = [] }) => {
   const rows = fields.map(({ path, before, after }) => [
-    path,
+    h("span", { title: path }, fieldName(path)),
     before === null ? faint("none") : h("del", {}, before),
     after === null ? faint("none") : h("ins", {}, after),
   ]);
   return h(
     "div",
     { class: "diff" },
-    h("h3", {}, resource, " ", badge(action, TONES[action] ?? "plain")),
+    h("h3", {}, readable(resource), " ", badge(action, TONES[action] ?? "plain")),
     table(
       [
         ["Field", "wrap"],
@@ -42,7 +43,7 @@ export const changesOf = ({ resources }) => resources.filter(({ action }) => act
 /** @type {(effect: BudgetEffect) => Child} */
 export const budgetEffect = ({ counts, limit_before, limit, buckets, exhausted, fullest }) => {
   const rows = fullest.map((one) => [
-    one.for,
+    bucketName(one.for),
     amount(counts, one.spent),
     amount(counts, one.allowed_before),
     [amount(counts, one.allowed), " ", one.spent >= one.allowed && badge("exhausted", "bad")],

@@ -7,6 +7,7 @@ import { changed, chosen, go } from "./location.mjs";
 import { onChange } from "./panel.mjs";
 import { me } from "./session.mjs";
 import { isNameKind, suggesting } from "./suggestions.mjs";
+import { unfolder } from "./widgets.mjs";
 
 /** A search of 100,000 keys takes longer than a keystroke. */
 const TYPING_MS = 250;
@@ -65,7 +66,19 @@ export const callerFilters = () => [
 ];
 
 /** @type {(...controls: Child[]) => HTMLElement} */
-export const filterBar = (...controls) => h("div", { id: "filters", role: "group", "aria-label": "Filters" }, controls);
+export const filterBar = (...controls) => {
+  const bar = h("div", { id: "filters", role: "group", "aria-label": "Filters" }, controls);
+  // A filter that hides rows must not be out of sight.
+  const toggle = unfolder("Filters", bar);
+  const label = () => {
+    const selected = new URLSearchParams(location.search);
+    const active = [...bar.querySelectorAll("[name]")].filter((one) => selected.get(one.getAttribute("name") ?? ""));
+    toggle.textContent = active.length > 0 ? `Filters (${active.length})` : "Filters";
+  };
+  label();
+  onChange(label);
+  return h("div", { class: "filter-bar" }, toggle, bar);
+};
 
 /** @type {(list: string) => HTMLElement} */
 export const searchBox = (list) => {

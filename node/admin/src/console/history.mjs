@@ -8,6 +8,7 @@ import { button, faint, h, notes, table } from "./dom.mjs";
 import { choiceFilter, filterBar, textFilter } from "./filters.mjs";
 import { count, reasonOf, when } from "./format.mjs";
 import { filters, PAGE_ROWS, pageOf, pager } from "./location.mjs";
+import { readable } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
 import { rollBack } from "./undo.mjs";
@@ -41,7 +42,7 @@ const showRevision = async (number) => {
 
 /** @type {(revision: Revision) => string} */
 const summary = ({ changes, total }) => {
-  const named = changes.slice(0, MAX_NAMED).map(({ resource, action }) => `${resource} ${action}`);
+  const named = changes.slice(0, MAX_NAMED).map(({ resource, action }) => `${readable(resource)} ${action}`);
   return [...named, ...(total > named.length ? [`${count(total - named.length)} more`] : [])].join(", ");
 };
 

@@ -2,8 +2,9 @@
 /** @import { Child, Incident } from "./types.js" */
 
 import { badge, faint, h, table } from "./dom.mjs";
-import { count, shortName, when, words } from "./format.mjs";
+import { count, when, words } from "./format.mjs";
 import { link, pageUrl } from "./location.mjs";
+import { consumerName } from "./names.mjs";
 
 const MAX_ROWS = 10;
 
@@ -24,7 +25,7 @@ export const incidentTable = (incidents, hasMore) => {
           ` ${count(total)}${hasMore ? "+" : ""} ${words(newest.kind)} `,
           faint(words(newest.reason)),
         ),
-        shortName(newest.consumer),
+        consumerName(newest),
         newest.model,
         newest.message,
       ];

@@ -1,84 +1,66 @@
-// The page Keys: lists, creates and revokes API keys.
+// The page Keys: each API key with its spend, its limits and its age.
 /** @import { Child, Key } from "./types.js" */
+/** @import { Report } from "./key_forms.mjs" */
 
-import { get, post } from "./api.mjs";
-import { ask, open } from "./dialog.mjs";
-import { badge, button, copyable, faint, h, notes, replace, table } from "./dom.mjs";
-import { input, itemsOf, textField } from "./fields.mjs";
+import { get } from "./api.mjs";
+import { badge, bar, button, faint, h, notes, replace, table } from "./dom.mjs";
 import { callerFilters, filterBar, searchBox } from "./filters.mjs";
-import { DAY_MS, day, shortName } from "./format.mjs";
+import { compact, counted, DAY_MS, day, dollars } from "./format.mjs";
+import { askForKey, editKey, resumeKey, revokeKey, showKey, suspendKey } from "./key_forms.mjs";
 import { CALLERS, chosen, filters, link, pageQuery, pager, pageUrl } from "./location.mjs";
+import { keyName } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { me } from "./session.mjs";
-import { suggesting } from "./suggestions.mjs";
-
-/** @typedef {{ consumer: string, name: string, key: string, warnings: string[] }} AddedKey */
-
-/** @type {(change: object) => Promise<AddedKey>} */
-export const addKey = async (change) => {
-  /** @type {{ added: Omit<AddedKey, "warnings">, warnings: string[] }} */
-  const { added, warnings } = await post("/v1/keys", change);
-  return { ...added, warnings };
-};
-
-/** @type {(onCreated: (key: AddedKey) => void, defaultTeam?: string) => void} */
-export const askForKey = (onCreated, defaultTeam = "") => {
-  const owner = me.role === "admin" ? "For (a service's name or an e-mail address)" : "For (a service's name)";
-  const fields = [
-    me.role !== "member" && textField(owner, "owner", me.user ? { placeholder: "yourself" } : { required: true }),
-    me.role === "admin" && suggesting("Team", input("team", { value: defaultTeam }), "team"),
-    textField("Key name", "name", {
-      placeholder: "key-1",
-      pattern: "[a-z0-9]([\\-a-z0-9]*[a-z0-9])?",
-      title: "lowercase letters, digits and -",
-    }),
-    textField("Expires after days", "days", { type: "number", min: 1, max: 3650, placeholder: "as late as allowed" }),
-    suggesting("Models", input("models", { placeholder: "all", multiple: true }), "model"),
-  ];
-  ask({ id: "create", title: "New key", confirm: "Create" }, fields, async ({ owner, team, name, days, models }) => {
-    const add = {
-      ...(name && { name }),
-      ...(days && { notAfter: `${new Date(Date.now() + Number(days) * DAY_MS).toISOString().slice(0, 19)}Z` }),
-      ...(models && { limitedTo: { models: itemsOf(models) } }),
-    };
-    const added = await addKey({ consumer: owner, ...(team && { team }), add });
-    // The next dialog opens once this one has returned the focus.
-    setTimeout(() => onCreated(added));
-  });
-};
-
-/** @type {(key: AddedKey) => void} */
-const showKey = ({ consumer, name, key, warnings }) => {
-  const done = h(
-    "div",
-    { class: "buttons" },
-    button("Done", () => dialog.close(), { class: "primary" }),
-  );
-  const dialog = open("created", `Created ${shortName(consumer)}/${name}`, [
-    h("p", {}, "Copy the key now. It is not shown again."),
-    copyable("the key", key),
-    notes(warnings),
-    done,
-  ]);
-};
-
-/** @type {(key: Key, status: HTMLElement) => void} */
-const revoke = ({ consumer, key }, status) =>
-  ask(
-    { id: "revoke", title: `Revoke ${shortName(consumer)}/${key}`, confirm: "Revoke the key" },
-    h("p", {}, "Requests with this key will be refused."),
-    async () => {
-      /** @type {{ revocation: { unconfirmed: { message: string }[] } }} */
-      const { revocation } = await post("/v1/keys", { consumer, remove: key });
-      replace(status, notes(revocation.unconfirmed.map((region) => region.message)));
-    },
-  );
+import { action } from "./widgets.mjs";
 
 /** @type {(key: Key) => Child} */
-const validity = ({ revoked, lapsed, not_after_ms }) => {
+const validity = ({ revoked, lapsed, suspended, not_after_ms }) => {
   if (revoked || lapsed) return badge(revoked ? "revoked" : "lapsed", "bad");
-  if (not_after_ms === null) return faint("does not expire");
-  return not_after_ms <= Date.now() ? badge("expired", "bad") : `expires ${day(not_after_ms)}`;
+  if (not_after_ms !== null && not_after_ms <= Date.now()) return badge("expired", "bad");
+  if (suspended) return badge("suspended", "warn");
+  return not_after_ms === null ? faint("does not expire") : `expires ${day(not_after_ms)}`;
+};
+
+/** @type {(key: Key) => Child} */
+const spend = ({ spent_nano_usd, limits: { budget } }) => {
+  if (spent_nano_usd === null) return faint("unknown");
+  if (budget === null) return [dollars(spent_nano_usd), " ", faint("this month")];
+  const allowed = 1e9 * Number(budget);
+  return h("span", {}, bar(allowed ? spent_nano_usd / allowed : 1), ` ${dollars(spent_nano_usd)}`);
+};
+
+/** @type {(key: Key) => Child} */
+const limitsOf = ({ limits: { budget, period, requests_per_minute, tokens_per_minute, models } }) => {
+  const others = [
+    requests_per_minute !== null && `${compact(requests_per_minute)} requests/min`,
+    tokens_per_minute !== null && `${compact(tokens_per_minute)} tokens/min`,
+    models.join(", "),
+  ].filter(Boolean);
+  if (budget === null && others.length === 0) return faint("none of its own");
+  return [
+    budget !== null && `${dollars(1e9 * Number(budget))} ${period === "never" ? "in total" : `per ${period}`}`,
+    h("div", {}, faint(others.join(", "))),
+  ];
+};
+
+/** @type {(key: Key) => Child} */
+const age = ({ created_ms }) => {
+  if (created_ms === null) return faint("unknown");
+  const days = Math.floor((Date.now() - created_ms) / DAY_MS);
+  return h("span", { title: `created ${day(created_ms)}` }, days < 1 ? "under a day" : counted(days, "day"));
+};
+
+/** @type {(key: Key, report: Report) => Child} */
+const actions = (key, report) => {
+  // The spend is left out, because a button is replaced whenever its subject changes.
+  const subject = { ...key, spent_nano_usd: null, last_used: null };
+  /** @type {(text: string, act: (key: Key, report: Report) => void) => Child} */
+  const offer = (text, act) => action(text, keyName(key), subject, () => act(key, report));
+  return [
+    offer("Edit", editKey),
+    key.suspended ? offer("Resume", resumeKey) : offer("Suspend", suspendKey),
+    offer("Revoke", revokeKey),
+  ];
 };
 
 export const keysPage = () => [me.role !== "member" && filterBar(callerFilters()), keysCard("")];
@@ -98,19 +80,23 @@ export const keysCard = (team) => {
       ...pageQuery("keys"),
     });
     const rows = keys.map((one) => {
-      const name = `${shortName(one.consumer)}/${one.key}`;
+      const name = keyName(one);
+      const owners = [one.team, one.user && !name.startsWith(`${one.user}/`) && one.user].filter(Boolean);
       return [
-        link(pageUrl("requests", { consumer: one.consumer, key: one.key }), name),
-        one.team,
-        one.user,
-        validity(one),
-        faint(one.last_used?.slice(0, 10) ?? "never"),
-        mayWrite && !one.revoked && button("Revoke", () => revoke(one, status), { "aria-label": `Revoke ${name}` }),
+        [
+          link(pageUrl("requests", { consumer: one.consumer, key: one.key }), name),
+          h("div", {}, faint(owners.join(" · "))),
+        ],
+        spend(one),
+        limitsOf(one),
+        age(one),
+        [validity(one), h("div", {}, faint(one.last_used ? `last used ${one.last_used.slice(0, 10)}` : "never used"))],
+        mayWrite && !one.revoked && actions(one, (messages) => replace(status, notes(messages))),
       ];
     });
     return [
       table(
-        [["Key", "text"], ["Team", "wrap"], ["User", "wrap"], "Validity", "Last used", ["Actions", "actions"]],
+        [["Key", "text"], "Spend", ["Limits", "wrap"], "Age", "Validity", ["Actions", "actions"]],
         rows,
         "There is no key.",
       ),

@@ -22,6 +22,7 @@ import { startPage } from "./start.mjs";
 import { teamsPage } from "./teams.mjs";
 import { dismissToast, toast } from "./undo.mjs";
 import { usagePage } from "./usage.mjs";
+import { unfolder } from "./widgets.mjs";
 
 const RETRY_MS = 2000;
 /** @type {{ name: string, title: string, group: string, build: () => Child, isShown?: () => boolean }[]} */
@@ -95,6 +96,8 @@ const show = () => {
     return;
   }
   shown = next;
+  if (document.body.classList.contains("unfolded"))
+    document.querySelector("header")?.querySelector("button.unfolder")?.dispatchEvent(new Event("click"));
   leavePage();
   dismissToast();
   const title = (page.name === "teams" && chosen("id")) || page.title;
@@ -122,7 +125,15 @@ const header = () => {
     id.value = "";
   };
   const skip = button("Skip to the page", () => main.querySelector("h1")?.focus(), { class: "skip" });
-  return h("header", {}, skip, h("strong", {}, "Tollgate"), h("search", {}, h("form", { onsubmit }, id)), account());
+  return h(
+    "header",
+    {},
+    skip,
+    h("strong", {}, "Tollgate"),
+    unfolder("Menu", document.body),
+    h("search", {}, h("form", { onsubmit }, id)),
+    account(),
+  );
 };
 
 const start = async () => {

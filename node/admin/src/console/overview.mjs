@@ -1,4 +1,4 @@
-// The page Overview: this month's spend, the budgets that need attention, and what has gone wrong lately.
+// The page Overview: errors and latency, the spend, the budgets that need attention, and what has gone wrong lately.
 
 import { get } from "./api.mjs";
 import { fullest } from "./budgets.mjs";
@@ -10,11 +10,12 @@ import { CALLERS, filters, link, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { me, seesAll } from "./session.mjs";
 import { spend } from "./usage.mjs";
+import { providerHealth, recentTraffic } from "./vitals.mjs";
 
 export const overviewPage = () => {
   const by = seesAll() ? "team" : me.role === "team-admin" ? "consumer" : "model";
-  /** @type {(name: string) => string} */
-  const urlOf = (name) => pageUrl("usage", { range: "30", [by]: name });
+  /** @type {(selection: Record<string, string>) => string} */
+  const urlOf = (selection) => pageUrl("usage", { range: "30", ...selection });
   const recent = live(
     async (width) => (await spend({ rangeName: "30", by, unit: "cost", rows: [0, 7], urlOf }, width)).content,
     10_000,
@@ -24,6 +25,8 @@ export const overviewPage = () => {
     return [notes(unanswered(found.unanswered)), incidentTable(found.incidents, found.more)];
   });
   return [
+    card("traffic", ["Traffic ", faint("last hour")], recentTraffic(), link(pageUrl("requests"), "All requests")),
+    seesAll() && card("health", "Provider health", providerHealth(), link(pageUrl("providers"), "All providers")),
     card("spend", ["Spend ", faint("last 30 days")], recent, link(pageUrl("usage", { range: "30", by }), "All usage")),
     card("budgets", ["Budgets ", faint("most used")], fullest(), link(pageUrl("budgets"), "All budgets")),
     card(

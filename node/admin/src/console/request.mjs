@@ -7,6 +7,7 @@ import { badge, facts, faint, h, notes, table } from "./dom.mjs";
 import { count, dollars, duration, shortName, unanswered, when, words } from "./format.mjs";
 import { incidentTable } from "./incidents.mjs";
 import { link, pageUrl } from "./location.mjs";
+import { consumerName } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 
 /**
@@ -30,10 +31,7 @@ const details = (request) => {
   /** @type {(name: "consumer" | "team" | "user" | "session" | "model") => Child} */
   const filter = (name) =>
     request[name] &&
-    link(
-      pageUrl("requests", { [name]: request[name] }),
-      name === "consumer" ? shortName(request[name]) : request[name],
-    );
+    link(pageUrl("requests", { [name]: request[name] }), name === "consumer" ? consumerName(request) : request[name]);
   /** @type {(micros: number | null) => Child} */
   const time = (micros) => micros !== null && duration(micros);
   const { usage, cost_nano_usd } = request;

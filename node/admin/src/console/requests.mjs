@@ -4,8 +4,9 @@
 import { get } from "./api.mjs";
 import { faint, h, notes, table } from "./dom.mjs";
 import { callerFilters, choiceFilter, filterBar, minimumFilter, textFilter } from "./filters.mjs";
-import { compact, dollars, duration, shortName, unanswered, when } from "./format.mjs";
+import { compact, dollars, duration, unanswered, when } from "./format.mjs";
 import { CALLERS, changed, chosen, filters, link, pageUrl } from "./location.mjs";
+import { consumerName } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { outcome, requestPage } from "./request.mjs";
 
@@ -36,7 +37,7 @@ const KINDS = [
 
 /** @type {(request: LoggedRequest) => Child[]} */
 const rowOf = (request) => {
-  const { request_id, time_ms, consumer, model, path, first_token_us, duration_us, usage, cost_nano_usd } = request;
+  const { request_id, time_ms, model, path, first_token_us, duration_us, usage, cost_nano_usd } = request;
   return [
     h(
       "a",
@@ -44,7 +45,7 @@ const rowOf = (request) => {
       `${request_id.slice(0, 12)}…`,
     ),
     faint(when(time_ms, { second: "2-digit" })),
-    shortName(consumer) || faint("unknown"),
+    consumerName(request) || faint("unknown"),
     model || faint(path),
     outcome(request),
     first_token_us !== null && duration(first_token_us),

@@ -4,7 +4,7 @@
 import { get, modelKey } from "./api.mjs";
 import { badge, button, copyable, faint, h, labelled, notes, replace } from "./dom.mjs";
 import { counted } from "./format.mjs";
-import { askForKey } from "./keys.mjs";
+import { askForKey } from "./key_forms.mjs";
 import { link, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { setPrice } from "./price_form.mjs";

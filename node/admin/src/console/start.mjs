@@ -4,7 +4,7 @@ import { get, modelKey } from "./api.mjs";
 import { fullest } from "./budgets.mjs";
 import { button, copyable, faint, h, labelled, notes, replace } from "./dom.mjs";
 import { reasonOf } from "./format.mjs";
-import { addKey, askForKey } from "./keys.mjs";
+import { addKey, askForKey } from "./key_forms.mjs";
 import { link, pageUrl } from "./location.mjs";
 import { card, live } from "./panel.mjs";
 import { me, seesAll } from "./session.mjs";
@@ -24,7 +24,7 @@ const keyStep = () => {
     dispatchEvent(new Event("changed"));
   };
   const createOwn = () =>
-    addKey({ add: {} }).then(use, (error) => replace(created, h("p", { class: "error" }, reasonOf(error))));
+    addKey({}).then(use, (error) => replace(created, h("p", { class: "error" }, reasonOf(error))));
   const create = me.user
     ? button("Create my key", createOwn, { class: "primary" })
     : button("New key", () => askForKey(use), { class: "primary" });

@@ -5,9 +5,10 @@ import { get } from "./api.mjs";
 import { teamBalances } from "./budgets.mjs";
 import { badge, button, facts, faint, h, notes, table } from "./dom.mjs";
 import { searchBox } from "./filters.mjs";
-import { count, dollars, shortName } from "./format.mjs";
+import { count, dollars } from "./format.mjs";
 import { keysCard } from "./keys.mjs";
 import { chosen, link, pageQuery, pager, pageUrl } from "./location.mjs";
+import { consumerName } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { isAdmin } from "./session.mjs";
 import { editLimits, editTeam, lastDayOf, overrideLimit, removeOverride, removeTeam } from "./team_forms.mjs";
@@ -155,15 +156,22 @@ const membersCard = (team) => {
     const query = { team, search, ...pageQuery("members") };
     const { members, total, next } = await get("/v1/teams/members", query);
     const rows = members.map(({ user, consumers, key_count }) => [
-      link(pageUrl("usage", { range: "month", team, user }), user),
-      faint(consumers.map(shortName).join(", ")),
+      [
+        link(pageUrl("usage", { range: "month", team, user }), user),
+        " ",
+        faint(
+          consumers
+            .map((consumer) => consumerName({ consumer, user }))
+            .filter((name) => name !== user)
+            .join(", "),
+        ),
+      ],
       count(key_count),
     ]);
     return [
       table(
         [
           ["User", "text"],
-          ["Consumers", "text"],
           ["Keys", "number"],
         ],
         rows,
@@ -178,11 +186,11 @@ const membersCard = (team) => {
 
 /** @type {(team: string) => HTMLElement} */
 const spendCard = (team) => {
-  /** @type {(model: string) => string} */
-  const urlOf = (model) => pageUrl("usage", { range: "month", team, model });
+  /** @type {(selection: Record<string, string>) => string} */
+  const urlOf = (selection) => pageUrl("usage", { range: "month", team, ...selection });
   const chart = live(async (width) => {
     const view = await spend({ rangeName: "month", by: "model", unit: "cost", rows: [0, 7], urlOf, team }, width);
     return view.groups > 0 ? view.content : h("p", { class: "empty" }, "No usage is recorded this month.");
   }, REFRESH_MS);
-  return card("spend", ["Spend ", faint("this month")], chart, link(urlOf(""), "All usage"));
+  return card("spend", ["Spend ", faint("this month")], chart, link(urlOf({}), "All usage"));
 };

@@ -43,6 +43,7 @@ export interface LedgerRow extends Record<string, unknown> {
 export interface Bucket {
   budget: string;
   for: string;
+  api_key: string | null;
   counts: string;
   enforcement: string | { Bounded: unknown };
   is_rate: boolean;
@@ -95,6 +96,19 @@ export interface Key {
   lapsed: boolean;
   not_after_ms: number | null;
   last_used: string | null;
+  suspended: boolean;
+  id: string | null;
+  created_ms: number | null;
+  limits: KeyLimits;
+  spent_nano_usd: number | null;
+}
+
+export interface KeyLimits {
+  budget: string | null;
+  period: string | null;
+  requests_per_minute: number | null;
+  tokens_per_minute: number | null;
+  models: string[];
 }
 
 export interface Health {

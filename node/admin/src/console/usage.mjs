@@ -6,19 +6,21 @@ import { columns } from "./charts.mjs";
 import { button, faint, h, notes, table } from "./dom.mjs";
 import { saveCsv } from "./download.mjs";
 import { callerFilters, choiceFilter, filterBar, textFilter } from "./filters.mjs";
-import { compact, counted, DAY_MS, day, dollars, reasonOf, words } from "./format.mjs";
+import { compact, counted, DAY_MS, day, dollars, reasonOf, shortName, words } from "./format.mjs";
 import { CALLERS, changed, chosen, filters, link, PAGE_ROWS, pageOf, pager } from "./location.mjs";
+import { consumerName, keyName } from "./names.mjs";
 import { card, live } from "./panel.mjs";
 import { seesAll } from "./session.mjs";
 
 const MAX_SERIES = 7;
-const FILTERS = [...CALLERS, "backend"];
+const FILTERS = [...CALLERS, "key", "backend"];
 const GROUPS = [
   "model",
   "served_model",
   "team",
   "user",
   "consumer",
+  "key",
   "organization",
   "backend",
   "route",
@@ -97,20 +99,43 @@ const cachedShare = (rows) => {
 };
 
 /**
+ * The filters that select a row's group. A key's name is unique only within its consumer.
+ * @type {(row: LedgerRow, by: string) => Record<string, string>}
+ */
+const selectionOf = (row, by) =>
+  Object.fromEntries((by === "key" ? ["consumer", "key"] : [by]).map((name) => [name, String(row[name] ?? "")]));
+
+/** @type {(selection: Record<string, string>, by: string, user: string) => string} */
+const labelOf = (selection, by, user) => {
+  const { consumer = "", key } = selection;
+  if (by === "key" && key) return keyName({ consumer, key, user });
+  if (by === "key" || by === "consumer") return consumerName({ consumer });
+  return ["backend", "route"].includes(by) ? shortName(selection[by] ?? "") : (selection[by] ?? "");
+};
+
+/**
  * A chart and a table of the groups that have used the most.
- * @param {{ rangeName: string, by: string, unit: string, rows: [first: number, end: number], urlOf: (name: string) => string, team?: string }} view
+ * @param {{ rangeName: string, by: string, unit: string, rows: [first: number, end: number], urlOf: (selection: Record<string, string>) => string, team?: string }} view
  * @param {number} width
  */
 export const spend = async ({ rangeName, by, unit, rows: [first, end], urlOf, team }, width) => {
   const { query, period, slots, slotOf } = range(rangeName);
   const common = { ...query, ...filters(FILTERS), ...(team && { team }), freshness: "replica" };
   // One more than the page needs shows whether there is a next page.
-  const top = await get("/v1/ledger", { ...common, group_by: `${by},${period}`, top: end + 1 });
-  const groups = [...Map.groupBy(top.rows, (row) => String(row[by] ?? ""))].map(([name, rows], rank) => ({
-    name,
-    rows,
-    kind: rank < MAX_SERIES ? `c${rank}` : "rest",
-  }));
+  const top = await get("/v1/ledger", {
+    ...common,
+    group_by: `${by === "key" ? "key,user" : by},${period}`,
+    top: end + 1,
+  });
+  const groups = [...Map.groupBy(top.rows, (row) => JSON.stringify(selectionOf(row, by)))].map(
+    ([selection, rows], rank) => ({
+      /** @type {Record<string, string>} */
+      selection: JSON.parse(selection),
+      name: labelOf(JSON.parse(selection), by, String(rows[0]?.user ?? "")),
+      rows,
+      kind: rank < MAX_SERIES ? `c${rank}` : "rest",
+    }),
+  );
   const all = groups.length <= end ? top : await get("/v1/ledger", { ...common, group_by: period });
   /** @type {(rows: LedgerRow[]) => number[]} */
   const values = (rows) =>
@@ -128,10 +153,10 @@ export const spend = async ({ rangeName, by, unit, rows: [first, end], urlOf, te
   );
   const lines = groups
     .slice(first, end)
-    .map(({ name, kind, rows }) => [
+    .map(({ name, selection, kind, rows }) => [
       [
         h("span", { class: `swatch ${kind}` }),
-        name && CALLERS.includes(by) ? link(urlOf(name), name) : name || faint("none"),
+        name && [...CALLERS, "key"].includes(by) ? link(urlOf(selection), name) : name || faint("none"),
       ],
       compact(total(rows, "requests")),
       compact(total(rows, "tokens")),
@@ -193,8 +218,8 @@ export const usagePage = () => {
   const alert = h("p", { class: "error", role: "alert" });
   const body = live(async (width) => {
     const [by, end] = [chosen("by"), pageOf("spenders") * PAGE_ROWS];
-    /** @type {(name: string) => string} */
-    const urlOf = (name) => changed({ [by]: name, spenders_page: "" });
+    /** @type {(selection: Record<string, string>) => string} */
+    const urlOf = (selection) => changed({ ...selection, spenders_page: "" });
     const { content, groups } = await spend(
       { rangeName: chosen("range"), by, unit: chosen("show"), rows: [end - PAGE_ROWS, end], urlOf },
       width,
@@ -211,6 +236,7 @@ export const usagePage = () => {
       ),
       choiceFilter("Chart", "show", ["cost", "tokens", "requests"]),
       callerFilters(),
+      textFilter("Key name", "key"),
       textFilter("Model", "model"),
       seesAll() && textFilter("Backend", "backend"),
       textFilter("Time zone", "time_zone"),

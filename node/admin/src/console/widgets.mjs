@@ -42,5 +42,17 @@ export const chips = (names, max = Infinity) =>
 export const emptyState = (title, text, control = null) =>
   h("div", { class: "empty-state" }, h("strong", {}, title), h("p", {}, text), control);
 
+/**
+ * A button that shows and hides `target` on a narrow screen, where it would push the content down.
+ * @type {(text: string, target: HTMLElement) => HTMLElement}
+ */
+export const unfolder = (text, target) => {
+  const toggle = () => {
+    control.ariaExpanded = String(target.classList.toggle("unfolded"));
+  };
+  const control = button(text, toggle, { class: "unfolder", "aria-expanded": "false" });
+  return control;
+};
+
 /** @type {(label: string, value: Child) => HTMLElement} */
 export const figure = (label, value) => h("div", { class: "figure" }, faint(label), h("strong", {}, value));
