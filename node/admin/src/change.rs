@@ -17,7 +17,7 @@ use tollgate_config::entry::{ResourceMap, name_of};
 use tollgate_config::replacement::{Pruning, replaced_by};
 use tollgate_config::rollback::{self, RollbackError, Target};
 use tollgate_config::store::{Author, History, StoreView, StoreWriteError};
-use tollgate_config::{created_keys, fields, records};
+use tollgate_config::{created_keys, exports, fields, records};
 use tollgate_crds::{Audience, Problem, ResourceSource, Snapshot};
 use tollgate_runtime::clock;
 
@@ -240,6 +240,7 @@ fn plan(
     // the API. Both are taken from the stored resources.
     let restore_omitted = |mut request: ApplyRequest, result: &mut ChangeResult| {
         request.restore_secrets(resources);
+        result.warnings.extend(exports::keep_ended_keys(&mut request, resources, &admin.store.cluster_id()));
         result.warnings.extend(created_keys::keep(&mut request, resources));
         request
     };

@@ -1,6 +1,7 @@
 //! Serves `/v1/export`: the stored resources as a file that can be applied.
 
 use std::collections::BTreeSet;
+use tollgate_config::exports;
 
 use serde_json::Value;
 use tollgate_admin_types::error::ApiError;
@@ -45,7 +46,8 @@ pub(super) async fn export(AdminRequest { admin, uri, .. }: AdminRequest) -> Jso
     let mut variables = BTreeSet::new();
     let mut secrets = BTreeSet::new();
     for (key, stored) in others.iter().chain(entries) {
-        let object = exported(key, stored, &mut secrets)?;
+        let mut object = exported(key, stored, &mut secrets)?;
+        exports::mark(&mut object, &admin.store.cluster_id());
         let names = stored.entry.written.variables().map(|(name, _)| name);
         variables.extend(
             names.filter(|name| key.kind != "Consumer" || object.to_string().contains(*name)).cloned(),

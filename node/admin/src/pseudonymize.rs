@@ -21,6 +21,7 @@ use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::admin_request::AdminRequest;
 use super::keys::erasure;
+use super::keys::select::consumer_of_id;
 use super::reply::{Json, JsonResult};
 use super::{missing_regions, requests};
 
@@ -63,8 +64,14 @@ pub(super) async fn pseudonymize(
 
     let history = &admin.gateway.history;
     let config = admin.gateway.config.latest();
+    // A name may be a key's ID, whose rows are under the Consumer that is named after it.
+    let of_ids: BTreeMap<String, String> =
+        names.iter().map(|name| (name.clone(), consumer_of_id(name))).collect();
     // `person` collects what belongs to the person, and which of the names have matched anything.
-    let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
+    let mut person = history.pseudonymizer(Person {
+        names: names.iter().chain(of_ids.values()).cloned().collect(),
+        ..Person::default()
+    });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
     let configured = claim_consumers(&mut person, pseudonyms.keys(), &config.snapshot);
@@ -83,8 +90,10 @@ pub(super) async fn pseudonymize(
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
 
-    let mut unmatched: Vec<&String> =
-        pseudonyms.keys().filter(|name| !person.matched_names.contains(*name)).collect();
+    let mut unmatched: Vec<&String> = pseudonyms
+        .keys()
+        .filter(|name| [*name, &of_ids[*name]].iter().all(|one| !person.matched_names.contains(*one)))
+        .collect();
     // The ledger has end users only if a budget distinguishes them, so the request log is searched too.
     unmatched.retain(|name| !requests::has_end_user(history, name));
 

@@ -171,11 +171,17 @@ impl Reconciler {
         let resynced_at = scope.resynced_at();
         let to_update = scope.configured_budgets(configured);
         let obsolete = scope.into_obsolete_names(configured, member);
+        // A new key that has the name of a deleted one must not continue its spend.
+        let reused: Vec<String> =
+            self.of_deleted_keys.iter().filter(|name| configured.get(name).is_some()).cloned().collect();
+        let mut result = self.retire_or_delete(&reused, 0, member).await;
         self.find_deleted_keys(&obsolete, snapshot);
 
         // The number of obsolete budgets that must go so that all configured ones fit within the max number of budgets.
         let surplus = (configured.all().len() + obsolete.len()).saturating_sub(max);
-        let mut result = self.retire_or_delete(&obsolete, surplus, member).await;
+        if result.is_ok() {
+            result = self.retire_or_delete(&obsolete, surplus, member).await;
+        }
         if result.is_ok() {
             result = self.create_or_update(&to_update, member).await;
         }

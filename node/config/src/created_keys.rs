@@ -15,7 +15,7 @@ use super::fail_closed::CONSUMER;
 use super::revoked_keys;
 
 /// The annotation that lists the names of the created keys, separated by commas.
-const ANNOTATION: &str = "tollgate.dev/created-keys";
+pub(crate) const ANNOTATION: &str = "tollgate.dev/created-keys";
 
 /// The annotation with the [`KeyOrigin`] of created keys, as JSON.
 pub const ORIGINS: &str = "tollgate.dev/key-origins";

@@ -25,6 +25,7 @@ pub mod edit;
 pub mod entry;
 pub mod environment;
 pub mod expiry;
+pub mod exports;
 pub mod fail_closed;
 pub mod fields;
 mod file_edit;

@@ -118,6 +118,7 @@ def refusals():
         {"team_id": "mistyped"},
     ]:
         assert send("POST", "/key/generate", TOKEN, json=restriction).status_code == 400, restriction
+    assert send("POST", "/key/update", TOKEN, json={"key": key, "spend": 0}).status_code == 400
     for token in [key, "wrong", ""]:
         assert send("POST", "/key/generate", token, json={}).status_code == 401, token
         assert send("GET", "/key/list", token).status_code == 401, token

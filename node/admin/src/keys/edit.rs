@@ -134,6 +134,7 @@ pub(super) fn apply(
             }
             None => outcome.warnings.extend(editor.join_imposed_limits(&mut manifest, &added.name)?),
         }
+        outcome.warnings.extend(editor.warn_of_earlier_limits(&manifest, &added.name));
         editor.describe(&mut manifest, &added.name, &edit.settings)?;
         outcome.warnings.extend(editor.set_budgets(&manifest, &added.name, &edit.settings, &mut budgets)?);
         outcome.added = Some(added);

@@ -1,6 +1,6 @@
 //! One operation for each step in the life of a key. Each makes an ordinary change of keys.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tollgate_admin_types::Patch;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::key_lifecycle::{
@@ -23,11 +23,19 @@ use crate::reply::{Json, JsonResult};
 
 /// How long a replaced key stays valid by default.
 const DEFAULT_GRACE: &str = "24h";
+/// The fields of a response that an update accepts if they are unchanged.
+const DESCRIPTION_FIELDS: [&str; 4] = ["consumer", "team", "user", "state"];
+/// The fields of a response that an update ignores.
+const REPORT_FIELDS: [&str; 7] =
+    ["created_at", "spent_usd", "resets_at", "key", "is_new", "warnings", "nodes"];
 
 pub(crate) async fn create(mut request: AdminRequest) -> JsonResult<KeyResult> {
     let NewKey { id, consumer, team, name, limits, expires_at, metadata, hash } =
         request.body.take().json().await?;
     check_budget(&limits)?;
+    if limits.period.is_some() && limits.budget.value().is_none() {
+        return Err(ApiError::bad_request("budget: expected an amount, because a period is set"));
+    }
     let id = id.as_deref().map(read_id).transpose()?;
     let consumer = consumer.filter(|name| !name.trim().is_empty());
     // A member's keys are all in their own Consumer.
@@ -73,10 +81,17 @@ pub(crate) async fn lookup(mut request: AdminRequest) -> JsonResult<KeyInfo> {
 }
 
 pub(crate) async fn update(mut request: AdminRequest) -> JsonResult<KeyResult> {
-    let KeyUpdate { id, name, value, limits, expires_at, metadata } = request.body.take().json().await?;
+    let mut fields: Map<String, Value> = request.body.take().json().await?;
+    let described: Vec<_> = DESCRIPTION_FIELDS.iter().filter_map(|name| fields.remove_entry(*name)).collect();
+    fields.retain(|name, _| !REPORT_FIELDS.contains(&name.as_str()));
+    let update = serde_json::from_value(fields.into());
+    let KeyUpdate { id, name, value, limits, expires_at, metadata } =
+        update.map_err(ApiError::bad_request)?;
+    let selector = KeySelector { id, name, value };
+    check_unchanged(&described, &selector, request.requester())?;
     check_budget(&limits)?;
     let settings = Settings { limits, not_after: read_expiry(&expires_at)?, metadata, ..Settings::default() };
-    change(request.requester(), &KeySelector { id, name, value }, settings).await.map(Json)
+    change(request.requester(), &selector, settings).await.map(Json)
 }
 
 pub(crate) async fn suspend(mut request: AdminRequest) -> JsonResult<KeyResult> {
@@ -166,6 +181,20 @@ pub(crate) fn newest(keys: &[KeyRecord]) -> &KeyRecord {
     keys.last().expect("a selection has a key")
 }
 
+fn check_unchanged(
+    fields: &[(String, Value)],
+    selector: &KeySelector,
+    requester: Requester<'_>,
+) -> Result<(), ApiError> {
+    let gateway = &requester.admin.gateway;
+    let current =
+        json!(info::describe(newest(&find(selector, requester)?), &gateway.config.latest(), &gateway.member));
+    match fields.iter().find(|(name, value)| current[name] != *value) {
+        Some((name, _)) => Err(ApiError::bad_request(format!("{name}: an update cannot change this field"))),
+        None => Ok(()),
+    }
+}
+
 /// A script's unset variable must not make a key unlimited.
 fn check_budget(limits: &LimitsChange) -> Result<(), ApiError> {
     if limits.budget.value().is_some_and(|amount| names::clean(&amount.to_text()).is_empty()) {
@@ -191,7 +220,7 @@ fn result(
     name: &str,
     submitted: Submitted,
 ) -> Result<KeyResult, ApiError> {
-    let Submitted { change, added, nodes, .. } = submitted;
+    let Submitted { change, added, mut nodes, .. } = submitted;
     let config = admin.gateway.config.latest();
     // The node may still be loading the change. A new key's value must reach the caller even then.
     let info = match config.snapshot.consumers.key(name) {
@@ -199,6 +228,12 @@ fn result(
         None if added.is_some() => KeyInfo { name: name.to_owned(), ..KeyInfo::default() },
         None => return Err(ApiError::conflict(format!("{name} has just been revoked"))),
     };
+    // The messages of the report are about a key that must stop working.
+    for region in nodes.unconfirmed.iter_mut().filter(|_| info.state != "suspended") {
+        let names: Vec<&str> = region.nodes.iter().map(|node| node.name.as_str()).collect();
+        region.message =
+            format!("These nodes get the change when they are reachable again: {}.", names.join(", "));
+    }
     let is_new = added.is_some();
     Ok(KeyResult { key: added.and_then(|added| added.key), is_new, info, warnings: change.warnings, nodes })
 }

@@ -18,6 +18,7 @@ mod successors;
 pub(crate) mod target;
 
 use std::collections::BTreeSet;
+use tollgate_config::budgets::wait_until_reconciled;
 
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -133,6 +134,10 @@ async fn submit(
     let Outcome { added, repeated, warnings } = last.into_inner();
     change.warnings.extend(warnings);
 
+    // The key's budgets must have ended before the caller can use its name again.
+    if removal.is_some() {
+        wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+    }
     // Waiting for the other nodes also makes a new key work on all of them at once.
     let nodes = revocation::confirm(admin, change.revision).await;
     let added = added.map(|added| AddedKey { key: generated, ..added });

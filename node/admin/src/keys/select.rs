@@ -25,6 +25,14 @@ pub(crate) fn select(
             let found = consumers.key(name).or_else(|| consumers.key(&full_name(name)?));
             (found.into_iter().filter(is_visible).collect(), "name")
         }
+        // A response has both.
+        KeySelector { id: Some(id), name: Some(name), value: None } => {
+            let is_named = |key: &&KeyRecord| *key.key == **name;
+            let named = consumers.keys_with_id(id).filter(is_visible).find(is_named);
+            let is_sibling =
+                |key: &&KeyRecord| named.is_some_and(|named| named.consumer.name == key.consumer.name);
+            (consumers.keys_with_id(id).filter(is_sibling).collect(), "ID and name")
+        }
         KeySelector { id: None, name: None, value: Some(value) } => {
             (consumers.by_hash(&hash_of(value)).into_iter().filter(is_visible).collect(), "value")
         }

@@ -96,6 +96,11 @@ impl Fields {
         }
     }
 
+    /// Takes the `spend` of something new, if it is zero.
+    pub(super) fn allow_zero_spend(&mut self) {
+        self.allow("spend", &[0.into(), 0.0.into()]);
+    }
+
     /// Reads `models`, `rpm_limit` and `tpm_limit`.
     pub(super) fn limits(&mut self) -> Result<LimitsChange, ApiError> {
         let mut models = self.patch::<Vec<String>>("models")?;

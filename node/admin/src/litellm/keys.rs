@@ -35,6 +35,7 @@ pub(super) struct NewKey {
 
 pub(super) async fn generate(mut request: AdminRequest) -> JsonResult<Value> {
     let mut fields = Fields::of_body(&mut request).await?;
+    fields.allow_zero_spend();
     let snapshot = &request.admin.gateway.config.latest().snapshot;
     let (mut settings, budget) = read_settings(&mut fields)?;
     budget.add_to(&mut settings.limits, None, None);
@@ -216,7 +217,6 @@ pub(super) fn check_alias_is_free(alias: &Patch<String>, requester: Requester<'_
 }
 
 fn read_settings(fields: &mut Fields) -> Result<(Settings, BudgetFields), ApiError> {
-    fields.allow("spend", &[json!(0), json!(0.0)]);
     fields.allow("key_type", &[json!("default"), json!("llm_api")]);
     fields.allow("allowed_routes", &[json!(["llm_api_routes"])]);
     let budget = fields.budget("max_budget", "budget_duration")?;

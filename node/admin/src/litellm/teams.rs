@@ -24,6 +24,7 @@ use crate::teams;
 
 pub(super) async fn create(mut request: AdminRequest) -> JsonResult<Value> {
     let mut fields = Fields::of_body(&mut request).await?;
+    fields.allow_zero_spend();
     let requester = request.requester();
     let id = fields.text("team_id")?.unwrap_or_else(users::new_id);
     let id = names::team(&id).map_err(|error| ApiError::bad_request(format!("team_id: {error}")))?;
@@ -60,7 +61,6 @@ async fn write(requester: Requester<'_>, mut form: TeamForm, mut fields: Fields)
     };
     form.models = or_empty(limits.models.clone());
     form.model_aliases = or_empty(fields.patch::<BTreeMap<String, String>>("model_aliases")?);
-    fields.allow("spend", &[json!(0), json!(0.0)]);
     fields.finish()?;
     teams::check_upgraded(requester.admin)?;
 

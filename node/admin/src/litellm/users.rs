@@ -39,6 +39,7 @@ struct UserChange {
 
 pub(super) async fn create(mut request: AdminRequest) -> JsonResult<Value> {
     let mut fields = Fields::of_body(&mut request).await?;
+    fields.allow_zero_spend();
     let requester = request.requester();
     let config = requester.admin.gateway.config.latest();
     let id =
@@ -237,7 +238,6 @@ impl User {
 
 impl UserChange {
     fn read(fields: &mut Fields) -> Result<Self, ApiError> {
-        fields.allow("spend", &[json!(0), json!(0.0)]);
         let metadata = fields.metadata()?;
         metadata.value().map_or(Ok(()), check_metadata)?;
         Ok(Self {

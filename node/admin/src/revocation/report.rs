@@ -78,7 +78,7 @@ fn describe_unconfirmed(region: &str, nodes: &[UnconfirmedNode], leases_end_ms: 
     let risk = match leases_end_ms {
         Some(end_ms) => format!(
             "A partitioned node may accept the key until {} for requests under a strict budget, and until it \
-             reconnects for other requests. To revoke the key there, run `tollgate key delete` on such a node.",
+             reconnects for other requests. To revoke the key there, run `tollgate key revoke` on such a node.",
             clock::format_time(end_ms)
         ),
         None => "These nodes may accept the key until the deletion reaches them.".to_owned(),

@@ -112,7 +112,7 @@ impl Store {
         self.member.node.member().name.clone()
     }
 
-    pub(crate) fn cluster_id(&self) -> [u8; 16] {
+    pub fn cluster_id(&self) -> [u8; 16] {
         self.codec.keyring.cluster().bytes()
     }
 

@@ -68,6 +68,8 @@ async fn a_mistake_has_a_code_and_changes_nothing() {
         ("create", json!({"id": "a", "limits": {"budget": -1}}),             "invalid_request", "budget"),
         ("create", json!({"id": "a", "limits": {"budget": "5 EUR"}}),        "invalid_request", "budget"),
         ("create", json!({"id": "a", "limits": {"requests_per_minute": 0}}), "invalid_request", "at least 1"),
+        ("create", json!({"id": "a", "limits": {"concurrent_requests": 0}}), "invalid_request", "at least 1"),
+        ("create", json!({"id": "a", "limits": {"period": "day"}}),          "invalid_request", "budget"),
         ("create", json!({"id": "a", "budget": 5}),                          "invalid_request", "unknown field"),
         ("create", json!({"id": "a", "expires_at": "2020-01-01"}),           "invalid_request", "in the past"),
         ("create", json!({"id": "a", "metadata": {"a": "x".repeat(5000)}}),  "invalid_request", "metadata"),
@@ -160,4 +162,51 @@ async fn a_resource_can_be_written_back_as_it_was_read() {
         [[200, 429], [200, 200]]
     );
     assert_eq!(shop.key("lookup", json!({"value": key})).await["metadata"], json!({"note": "${HOME}"}));
+}
+
+#[tokio::test]
+async fn a_reused_id_starts_at_zero_and_a_neighbor_keeps_its_spend() {
+    let shop = Shop::start(&[]).await;
+    let new = |id| json!({"id": id, "limits": {"budget": 1}});
+    let neighbor = shop.create(new("b")).await;
+    assert_eq!(shop.chats(&neighbor, "small").await, [200, 429]);
+    for _ in 0..3 {
+        let key = shop.create(new("a")).await;
+        assert_eq!(shop.chats(&key, "small").await, [200, 429]);
+        shop.key("revoke", json!({"id": "a"})).await;
+    }
+    assert_eq!(shop.chats(&neighbor, "small").await, [429]);
+}
+
+#[tokio::test]
+async fn a_replacement_keeps_the_whole_id_in_its_name_and_the_expiry() {
+    let shop = Shop::start(&[]).await;
+    let first = shop.key("create", json!({"id": "cust-41", "expires_at": "1h"})).await;
+    for name in ["default/cust-41/cust-41--1", "default/cust-41/cust-41--2"] {
+        let next = shop.key("replace", json!({"id": "cust-41"})).await;
+        assert_eq!((&next["name"], &next["expires_at"]), (&json!(name), &first["expires_at"]));
+    }
+}
+
+#[tokio::test]
+async fn an_update_accepts_a_response_but_no_other_team() {
+    let shop = Shop::start(&[]).await;
+    let mut key = shop.key("create", json!({"id": "a", "expires_at": "1h", "limits": {"budget": 1}})).await;
+    key["limits"]["budget"] = json!("2.00");
+    assert_eq!(shop.key("update", key.clone()).await["limits"], key["limits"]);
+    key["team"] = json!("other");
+    assert!(shop.try_key("update", &key).await.expect(400).text().contains("team"));
+}
+
+#[tokio::test]
+async fn an_id_is_enough_to_erase_a_former_customer() {
+    let shop = Shop::start(&[]).await;
+    for id in ["jane@corp.com", "john"] {
+        shop.chats::<1>(&shop.create(json!({"id": id})).await, "small").await;
+    }
+    shop.wait_for_cost("j*", 2).await;
+    shop.key("revoke", json!({"id": "jane@corp.com"})).await;
+    shop.run("pseudonymize jane@corp.com --confirm", 0).await;
+    let ledger = shop.get("/v1/ledger?group_by=key").await.to_string();
+    assert!(!ledger.contains("jane") && ledger.contains("john"), "{ledger}");
 }

@@ -26,6 +26,8 @@ use crate::tokens::bounded_expiry;
 const SELF_SERVICE_FIELDS: [&str; 5] = ["name", "hash", "notAfter", "limitedTo", "like"];
 /// Bounds the replicated state that one team admin can create.
 const MAX_CONSUMERS_PER_TEAM: usize = 1_000;
+/// Leaves room for a number in a key's name.
+const MAX_STEM_BYTES: usize = 56;
 
 impl Editor<'_> {
     /// The full name of the key that already has the ID of the key to add. An ID is unique within a team, so that
@@ -235,13 +237,20 @@ fn id_taken(key: &str) -> ApiError {
 }
 
 /// The first free name of the form `key-1`. A key that replaces `ci-2` gets a name such as `ci-3`.
+///
+/// The digits of an ID must stay, or the name could be another customer's. So `cus-41` is followed by `cus-41--1`.
 fn unused_name(
     like: Option<&str>,
     manifest: &ConsumerManifest,
     used_names: &BTreeSet<String>,
 ) -> Option<String> {
-    let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
-    let stem = if stem.is_empty() { "key" } else { stem };
+    let like = like.unwrap_or_default();
+    let stem = if manifest.key(like).is_some_and(|old| !old["id"].is_null()) {
+        format!("{:.MAX_STEM_BYTES$}-", manifest.successors.bucket_name(like))
+    } else {
+        like.trim_end_matches(|c: char| c.is_ascii_digit() || c == '-').to_owned()
+    };
+    let stem = if stem.is_empty() { "key" } else { &stem };
     let mut names = (1..=u32::MAX).map(|number| format!("{stem}-{number}"));
     names.find(|name| {
         !used_names.contains(name) && manifest.key(name).is_none() && !manifest.successors.mentions(name)

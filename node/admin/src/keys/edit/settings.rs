@@ -58,6 +58,11 @@ impl Settings {
             }
             Ok(json!(models))
         })?;
+        if self.limits.concurrent_requests == Patch::Set(0) {
+            return Err(ApiError::bad_request(
+                "concurrent_requests: expected at least 1, or null for no limit",
+            ));
+        }
         let concurrency = self.limits.concurrent_requests.try_map(|max| Ok::<_, ApiError>(json!(max)))?;
 
         let mut limits = key.get("limitedTo").cloned().unwrap_or_else(|| json!({}));
@@ -176,6 +181,17 @@ impl Editor<'_> {
         }))
     }
 
+    /// Returns a warning if an admin's new key gets the limits that an earlier key with its name has left behind.
+    pub(super) fn warn_of_earlier_limits(&self, manifest: &ConsumerManifest, name: &str) -> Option<String> {
+        let is_first = self.is_admin() && manifest.successors.bucket_name(name) == name;
+        let holder = LimitHolder::key(&self.target.name, name);
+        let names: Vec<String> =
+            holder.all(self.resources).filter(|_| is_first).map(|key| key.name).collect();
+        (!names.is_empty()).then(|| {
+            format!("the key continues the Budgets of an earlier key with its name: {}", names.join(", "))
+        })
+    }
+
     /// If limits are imposed on a key of this Consumer, even a deleted one, makes the new key `name` share them. Returns
     /// a warning then.
     pub(super) fn join_imposed_limits(
@@ -213,6 +229,11 @@ pub(super) fn carry_over(manifest: &ConsumerManifest, old: &str, key: &mut Value
         if let Some(value) = manifest.key(old).and_then(|old| old.get(field)) {
             key[field] = value.clone();
         }
+    }
+    // A key without an ID does not pass its expiry on, as in the releases that had no IDs.
+    let expiry = manifest.key(old).and_then(|old| old.get("notAfter"));
+    if let Some(expiry) = expiry.filter(|_| !key["id"].is_null() && key["notAfter"].is_null()) {
+        key["notAfter"] = expiry.clone();
     }
     if let Some(earlier) = manifest.origins.get(old) {
         origin.suspended_by = earlier.suspended_by;
