@@ -346,6 +346,22 @@ fn a_limit_per_second_soon_bypasses_a_group_that_has_more_busy_nodes_than_it_has
     }
 }
 
+/// The same traffic as above. After a lull, the home lets a request wait for the next second.
+#[test]
+fn the_home_of_a_limit_per_second_lets_few_requests_wait() {
+    let mut waits_ms = Vec::new();
+    for seed in 0..10 {
+        let traffic = Traffic { regions: vec![1], interval_us: 150_000, is_random: true, duration_ms: 200 };
+        let healthy = Plan::healthy(Kind::EverySecond, 2);
+        let plan = Plan { seed, nodes: [1, 3, 0], latency_ms: 10, length_ms: 30_000, traffic, ..healthy };
+        let outcome = run(&plan, Version::Current).expect("no property is violated");
+        waits_ms.extend(outcome.admitted.iter().filter(|one| one.arrived_ms >= 15_000).map(|one| one.wait_ms));
+    }
+    let late = waits_ms.iter().filter(|wait_ms| **wait_ms >= 200).count();
+    assert!(waits_ms.len() > 250 && late * 20 < waits_ms.len(), "{late} of {}", waits_ms.len());
+    assert!(waits_ms.iter().all(|wait_ms| *wait_ms < 1_000), "{waits_ms:?}");
+}
+
 /// Each region gets 1.1 requests per second, and has an advance of one.
 #[test]
 fn a_partitioned_region_gets_its_advance_of_a_bypassed_limit_back() {
