@@ -197,7 +197,12 @@ pub fn may_have_attachments(body: &[u8]) -> bool {
         LazyLock::new(|| [";base64,", "\"data\"", "file_data", "image_generation_call"].map(Finder::new));
     // Base64 has no spaces. If every second block of 256 bytes has one, the body has no long run of base64.
     let is_prose = body.len() > MIN_SAMPLED_BYTES
-        && body.chunks_exact(SAMPLE_BYTES).step_by(2).all(|sample| memchr::memchr(b' ', sample).is_some());
+        && body
+            .as_chunks::<SAMPLE_BYTES>()
+            .0
+            .iter()
+            .step_by(2)
+            .all(|sample| memchr::memchr(b' ', sample).is_some());
     !is_prose && WORDS.iter().any(|word| word.find(body).is_some())
 }
 

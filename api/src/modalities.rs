@@ -58,12 +58,12 @@ pub(crate) fn record(wire: Wire, data: &[u8], modalities: &mut Modalities) {
 
 /// Parses the modality counts in an OpenAI `usage` object.
 pub(crate) fn from_openai_usage(usage: &[u8]) -> Modalities {
-    serde_json::from_slice::<OpenAiUsage>(usage).map(Modalities::from).unwrap_or_default()
+    serde_json::from_slice::<OpenAiUsage>(usage).map_or_default(Modalities::from)
 }
 
 /// Parses the modality counts in the `usage` of one of Google's interactions.
 pub(crate) fn from_interaction_usage(usage: &[u8]) -> Modalities {
-    serde_json::from_slice::<GeminiUsage<'_>>(usage).map(Modalities::from).unwrap_or_default()
+    serde_json::from_slice::<GeminiUsage<'_>>(usage).map_or_default(Modalities::from)
 }
 
 /// Whether any `name` key has a nonzero count. OpenAI sends these keys even if they are zero.

@@ -191,7 +191,7 @@ impl<'a> Tree<'a> {
 /// The remaining members of an object, in order.
 pub(crate) struct Members<'a> {
     object: Container<'a>,
-    remaining: SmallVec<[usize; TYPICAL_MEMBERS]>,
+    remaining: SmallVec<usize, TYPICAL_MEMBERS>,
 }
 
 impl<'a> Members<'a> {

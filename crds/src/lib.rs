@@ -22,6 +22,7 @@ pub mod providers;
 mod resources;
 mod schema;
 mod snapshot;
+mod tls_provider;
 mod variable_names;
 
 pub use compile::{
@@ -68,4 +69,5 @@ pub use snapshot::{
     TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names,
     is_pool, key_identity,
 };
+pub use tls_provider::tls_provider;
 pub use variable_names::is_unexpanded_variable;

@@ -25,7 +25,7 @@ class AdminError(CampaignError):
 
 
 class Machine:
-    def __init__(self, fleet: "Fleet", name: str, region: str) -> None:
+    def __init__(self, fleet: Fleet, name: str, region: str) -> None:
         self.name = name
         self.region = region
         self.client_port = fleet.ports.reserve()

@@ -174,5 +174,5 @@ fn manifest(name: &str, case: &Case, port: u16) -> String {
             "key",
         )
         + &route(name, "", &rules.concat())
-        + &budget.map(|spec| resource("Budget", spec)).unwrap_or_default()
+        + &budget.map_or_default(|spec| resource("Budget", spec))
 }

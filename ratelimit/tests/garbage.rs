@@ -179,7 +179,7 @@ fn valid_frames_with_mutated_records_do_not_panic() {
         Writer::begin(1, &mut bytes);
         let mut chain = u32::from_le_bytes(*bytes.last_chunk().unwrap());
         for record in records() {
-            let mut body = postcard::to_allocvec(&record).unwrap();
+            let mut body = postcard::to_vec(&record).unwrap();
             if rng.below(3) == 0 {
                 body = rng.mutate(&body);
             }

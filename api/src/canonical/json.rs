@@ -42,7 +42,7 @@ const INLINE_BYTES: usize = 32;
 /// The path to a value in the client's request, such as `messages[2].content[0]`. It does not affect the request's
 /// meaning, so all paths compare equal.
 #[derive(Default)]
-pub(crate) struct JsonPath(SmallVec<[u8; INLINE_BYTES]>);
+pub(crate) struct JsonPath(SmallVec<u8, INLINE_BYTES>);
 
 impl JsonPath {
     /// The path to member `name` of this object.
@@ -57,9 +57,9 @@ impl JsonPath {
     }
 
     fn extended(&self, segments: [&[u8]; 3]) -> Self {
-        let mut path = SmallVec::from_slice(&self.0);
+        let mut path = SmallVec::from(self.0.as_slice());
         for segment in segments {
-            path.extend_from_slice(segment);
+            path.extend(segment);
         }
         Self(path)
     }
@@ -68,7 +68,7 @@ impl JsonPath {
 /// Copies the bytes in bulk. A derived `Clone` would copy them one by one.
 impl Clone for JsonPath {
     fn clone(&self) -> Self {
-        Self(SmallVec::from_slice(&self.0))
+        Self(SmallVec::from(self.0.as_slice()))
     }
 }
 

@@ -135,7 +135,7 @@ mod tests {
         let texts = (0..every.len()).filter_map(|end| every.get(..end));
         // Covers every length, and an escape at every offset in a chunk.
         let plain = "é text ".repeat(20);
-        let placed = (0..100).map(|at| format!("{}\n{}", &"-".repeat(at), &"-".repeat(100 - at)));
+        let placed = (0..100).map(|at| format!("{}\n{}", "-".repeat(at), "-".repeat(100 - at)));
         for text in texts.map(str::to_owned).chain(placed).chain([plain]) {
             let as_others = serde_json::to_vec(&text).unwrap();
             assert_eq!(to_json(&Long(&text)), as_others, "{text}");

@@ -6,7 +6,7 @@ use super::*;
 
 fn events(events: &[Value]) -> String {
     events.iter().fold(String::new(), |text, event| {
-        let name = event["type"].as_str().map(|name| format!("event: {name}\n")).unwrap_or_default();
+        let name = event["type"].as_str().map_or_default(|name| format!("event: {name}\n"));
         text + &name + "data: " + &event.to_string() + "\n\n"
     })
 }

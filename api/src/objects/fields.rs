@@ -136,7 +136,7 @@ struct Search<'a> {
     text: &'a [u8],
     author: Author,
     /// The open objects and arrays, from the outermost to the innermost.
-    levels: SmallVec<[Level<'a>; 8]>,
+    levels: SmallVec<Level<'a>, 8>,
     /// The name of the member that is being read.
     key: Cow<'a, str>,
     fields: Vec<Field<'a>>,
@@ -246,7 +246,7 @@ impl Search<'_> {
             }
         }
         // The next element of an enclosing array goes by the array's name again.
-        self.key = level.map(|level| level.key).unwrap_or_default();
+        self.key = level.map_or_default(|level| level.key);
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, body: &[u8]) -> Re
     let output_cap = config.filter(|config| *config != "null").map_or(Ok(None), output_cap)?;
     let tier = [snake_tier, camel_tier].into_iter().flatten().find_map(unescape::string);
     let terms = BillingTerms {
-        tier: tier.map(|tier| TermValue::from_gemini(&tier)).unwrap_or_default(),
+        tier: tier.map_or_default(|tier| TermValue::from_gemini(&tier)),
         ..BillingTerms::default()
     };
     let reasoning = config.map_or(0, |config| reasoning::checksum(CONFIG[0], config));

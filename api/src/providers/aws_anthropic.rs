@@ -68,7 +68,7 @@ fn body(draft: &mut Draft, address: &Address<'_>) {
     draft.set("anthropic_version", json(&version));
     cache_control::move_to_last_block(draft);
 
-    let requested = address.client.map(requested_betas).unwrap_or_default();
+    let requested = address.client.map_or_default(requested_betas);
     let betas = supported_betas(&requested);
     // An unsupported beta is dropped together with the request field that it enables.
     for beta in requested.iter().filter(|beta| !BETAS.contains(beta) && **beta != ADVANCED_TOOL_USE) {

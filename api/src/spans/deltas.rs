@@ -334,7 +334,7 @@ impl<'a> Node<'a> {
 
     /// The decoded string. Other values give an empty one.
     fn text(self) -> String {
-        scan::text(self.json).map(Into::into).unwrap_or_default()
+        scan::text(self.json).map_or_default(Into::into)
     }
 
     /// The JSON of the member `name`, which is an index or an ID. The default is 0, which Google omits.

@@ -45,8 +45,7 @@ fn entries(catalog: &Catalog) -> Vec<Value> {
 
 /// The imported entries without the members that every entry of a vendor has. Empty if nothing is usable.
 fn imported(document: &str) -> Value {
-    let mut entries =
-        Import::read(document, TODAY).map(|import| entries(&import.catalog)).unwrap_or_default();
+    let mut entries = Import::read(document, TODAY).map_or_default(|import| entries(&import.catalog));
     for entry in entries.iter_mut().filter_map(Value::as_object_mut) {
         entry.retain(|name, _| !["vendor", "models", "onDisconnect"].contains(&name.as_str()));
     }
@@ -136,7 +135,7 @@ fn converts_match_clauses_to_patterns() {
     for (clause, expected, why) in rows {
         let model = json!({"id": "m", "match": parse(clause), "prices": {"input_mtok": 1}});
         let import = Import::read(&json!([{"id": "openai", "models": [model]}]).to_string(), TODAY);
-        let models = import.map(|import| import.catalog.models).unwrap_or_default();
+        let models = import.map_or_default(|import| import.catalog.models);
         assert_eq!(
             models.into_iter().flat_map(|model| model.patterns).collect::<Vec<_>>(),
             expected,

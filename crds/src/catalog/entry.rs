@@ -243,7 +243,7 @@ impl Entry {
     /// Lists every value by a short path, such as `input` or `flex over 272000 output`.
     pub(super) fn values(&self) -> BTreeMap<String, String> {
         let mut values = BTreeMap::new();
-        let prefix = self.not_before.as_ref().map(|day| format!("from {day}: ")).unwrap_or_default();
+        let prefix = self.not_before.as_ref().map_or_default(|day| format!("from {day}: "));
         flatten(&serde_json::json!(self), &prefix, &mut values);
         values
     }

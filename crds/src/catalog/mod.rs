@@ -334,7 +334,7 @@ impl Model {
         let values = |model: &Self| {
             model.entries.iter().flat_map(Entry::values).collect::<std::collections::BTreeMap<_, _>>()
         };
-        let before = old.map(values).unwrap_or_default();
+        let before = old.map_or_default(values);
         let after = values(self);
         let mut paths: Vec<&String> =
             before.keys().chain(after.keys()).collect::<BTreeSet<_>>().into_iter().collect();

@@ -34,7 +34,7 @@ impl Catalog {
 
 /// Describes the first implausible price of `model`, as in `input 2 -> 20`. `old` is the model that it would replace.
 fn doubt_about(model: &Model, old: Option<&Model>) -> Option<String> {
-    let before = old.map(|old| prices(&old.entries[0])).unwrap_or_default();
+    let before = old.map_or_default(|old| prices(&old.entries[0]));
     for entry in &model.entries {
         let after = prices(entry);
         for (path, price) in &after {

@@ -194,7 +194,7 @@ mod tests {
             let config = format!("[profile self]\n{settings}\n");
             match (role(&[credentials, &config], "self"), expected) {
                 (Ok(found), Ok(expected)) => {
-                    assert_eq!(found.as_ref().map(chain).unwrap_or_default(), expected);
+                    assert_eq!(found.as_ref().map_or_default(chain), expected);
                 }
                 (Err(message), Err(part)) => assert!(message.contains(part), "{settings}: {message}"),
                 (found, _) => panic!("{settings}: {found:?}"),

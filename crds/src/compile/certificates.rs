@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -88,7 +87,7 @@ pub fn certified_key(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'
     };
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
         .map_err(|_| (KEY, "an unencrypted PEM private key".to_owned()))?;
-    let key = ring::default_provider().key_provider.load_private_key(key);
+    let key = crate::tls_provider().key_provider.load_private_key(key);
     let key = key.map_err(|error| (KEY, format!("a supported private key ({error})")))?;
     let certified = CertifiedKey::new(chain, key);
     match certified.keys_match() {

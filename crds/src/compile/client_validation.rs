@@ -6,7 +6,6 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustls::RootCertStore;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
@@ -125,7 +124,7 @@ impl Reader<'_, '_> {
             return Err(self.report("caCertificateRefs", "", expected));
         }
 
-        let provider = Arc::new(ring::default_provider());
+        let provider = crate::tls_provider();
         let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
         let builder = self.with_revocations(builder, crl)?;
         let verifier =

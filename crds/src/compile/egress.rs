@@ -109,7 +109,7 @@ pub(super) fn by_backend(
             let expected =
                 "the same forward proxy on all Gateways that use this backend (the first proxy applies)";
             let problem = backend.loaded.ignored("", expected);
-            let value = first.as_ref().map(|proxy| proxy.address.clone()).unwrap_or_default();
+            let value = first.as_ref().map_or_default(|proxy| proxy.address.clone());
             problems.push(Problem { value, ..problem });
         }
         egress.insert(name, first.map_or(Egress::Direct, Egress::Proxy));

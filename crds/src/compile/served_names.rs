@@ -120,7 +120,7 @@ fn limit_names(loaded: &Loaded, spec: &ConsumerSpec) -> Vec<(String, Name)> {
     let of_keys = spec.api_keys.iter().enumerate().map(|(position, key)| (Some(position), &key.limited_to));
     let mut all = Vec::new();
     for (key, limits) in [(None, &spec.limited_to)].into_iter().chain(of_keys) {
-        let owner = key.map(|position| format!(".apiKeys[{position}]")).unwrap_or_default();
+        let owner = key.map_or_default(|position| format!(".apiKeys[{position}]"));
         all.extend(names_in(loaded, &format!("spec{owner}"), limits, &spec.model_aliases));
     }
     all

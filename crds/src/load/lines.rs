@@ -67,7 +67,7 @@ impl Lines {
             }
             Children::List(items) => segment.parse().ok().and_then(|index: usize| items.get_mut(index)),
         };
-        found.map(std::mem::take).unwrap_or_default()
+        found.map_or_default(std::mem::take)
     }
 }
 

@@ -276,7 +276,7 @@ fn take_text(
     match fields.remove(name) {
         Some(Value::String(text)) if !text.is_empty() => Ok(text),
         other => {
-            let value = other.as_ref().map(summarize).unwrap_or_default();
+            let value = other.as_ref().map_or_default(summarize);
             Err(Box::new(origin.problem(lines, name, value, &format!("{name} to be a non-empty string"))))
         }
     }
@@ -284,7 +284,7 @@ fn take_text(
 
 /// Reports a mistyped `kind` or group. Kinds that belong to another project are not reported here.
 fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem> {
-    let actual = |field: &str| json.get(field).map(summarize).unwrap_or_default();
+    let actual = |field: &str| json.get(field).map_or_default(summarize);
     let group = intended::group(json);
     let is_exact =
         |known: &Kind| json["kind"] == known.kind && group.is_none_or(|group| group == known.group);

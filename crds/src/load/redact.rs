@@ -264,7 +264,7 @@ impl Loaded {
             return Err(Box::new(self.problem(&field, "", expected)));
         }
 
-        let stored = stored.map(Self::to_json).unwrap_or_default();
+        let stored = stored.map_or_default(Self::to_json);
         if self.source.substitutes() {
             let not_set = |name| Box::new(self.problem("", "", format!("the variable {name} to be set")));
             optional_secrets::restore(&mut value, &stored).map_err(not_set)?;

@@ -329,7 +329,7 @@ impl Candidate {
 
     /// The names that an override with a wildcard turns into `model`, such as `openai/gpt-5` for `gpt-5`.
     pub fn names_for(&self, model: &str) -> Vec<String> {
-        self.model_override.as_ref().map(|name| name.sources(model)).unwrap_or_default()
+        self.model_override.as_ref().map_or_default(|name| name.sources(model))
     }
 
     /// The candidate as it serves a model that is named inside a request. Such a name reaches the backend unchanged.

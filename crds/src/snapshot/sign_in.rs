@@ -172,7 +172,7 @@ impl SignIn {
         }
 
         let organization = self.organization_claim.as_deref().and_then(first);
-        let mut teams = self.team_claim.as_ref().map(|name| texts(claim(claims, name))).unwrap_or_default();
+        let mut teams = self.team_claim.as_ref().map_or_default(|name| texts(claim(claims, name)));
         if let Some(name) = teams.iter().chain([&user]).chain(&organization).find(|name| !is_name(name)) {
             let name = &name[..name.floor_char_boundary(MAX_NAME_BYTES)];
             return Err(format!(

@@ -357,7 +357,7 @@ impl Journal {
                 _ => lease.reserved,
             };
             let reserved = known.map_or(0, recovered_reservation);
-            let totals = known.map(|lease| lease.totals).unwrap_or_default();
+            let totals = known.map_or_default(|lease| lease.totals);
             let settled = totals.settled + reserved;
             if reserved > 0 {
                 tally.add(Tally { requests: 1, cost: reserved });

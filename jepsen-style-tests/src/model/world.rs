@@ -278,7 +278,7 @@ impl World {
         }
 
         // Opening the current session again changes nothing, but returns the latest state of the earlier sessions.
-        let earlier = self.open_session(node, at, fault).map(|(_, earlier)| earlier).unwrap_or_default();
+        let earlier = self.open_session(node, at, fault).map_or_default(|(_, earlier)| earlier);
         let session = journal.run.session;
         if let Some(unfinished) = earlier.iter().find(|unfinished| unfinished.session == session) {
             self.apply_batch(&journal.final_batch(unfinished, fault), at, fault);

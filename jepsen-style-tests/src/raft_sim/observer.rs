@@ -38,7 +38,7 @@ pub(super) struct Observer {
 impl Observer {
     /// A checksum of all entries.
     pub(super) fn checksum(&self) -> u32 {
-        crc32fast::hash(&postcard::to_allocvec(&self.entries).expect("a Vec cannot fail"))
+        crc32fast::hash(&postcard::to_vec(&self.entries).expect("a Vec cannot fail"))
     }
 
     /// Records the checksum of the first entry that any node applies at `index`, and compares later ones with it.
@@ -78,7 +78,7 @@ impl Observer {
 }
 
 fn entry_checksum(at: LogPosition, payload: &Payload) -> u32 {
-    crc32fast::hash(&postcard::to_allocvec(&(at, payload)).expect("a Vec cannot fail"))
+    crc32fast::hash(&postcard::to_vec(&(at, payload)).expect("a Vec cannot fail"))
 }
 
 fn state_checksum(state: &State) -> u32 {

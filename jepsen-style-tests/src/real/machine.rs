@@ -115,7 +115,7 @@ fn command_output(program: &str, arg: &str) -> Option<String> {
 pub(super) fn binary(requested: Option<&Path>) -> Result<PathBuf, String> {
     let path = match requested {
         Some(path) => path.to_owned(),
-        None => std::env::current_exe().map(|this| this.with_file_name("tollgate")).unwrap_or_default(),
+        None => std::env::current_exe().map_or_default(|this| this.with_file_name("tollgate")),
     };
     let found = fs::canonicalize(&path);
     found.map_err(|error| format!("{}: {error}; build it with `cargo build -p tollgate`", path.display()))

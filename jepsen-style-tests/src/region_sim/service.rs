@@ -259,7 +259,7 @@ impl<'a> Service<'a> {
     /// The start of the budget's window that contains `at`.
     fn window_start(&self, at: Timestamp) -> Timestamp {
         let window = self.plan.budget(self.plan.limit).window;
-        window.span_at(at).map(|span| span.start).unwrap_or_default()
+        window.span_at(at).map_or_default(|span| span.start)
     }
 
     /// The number of requests that each region admitted in a window.

@@ -224,7 +224,7 @@ impl Load {
             // Pick a power of two, `low`, and then one of the `low` users from `low - 1` on. Thus user 0 gets as many
             // requests as users 1 and 2 together, and as users 3 to 6 together.
             Pattern::Zipf => {
-                let octaves = u64::from(u64::BITS - self.users.leading_zeros());
+                let octaves = u64::from(self.users.bit_width());
                 let low = 1 << rng.below(octaves);
                 (low - 1 + rng.below(low)).min(self.users - 1)
             }

@@ -355,7 +355,8 @@ fn the_home_of_a_limit_per_second_lets_few_requests_wait() {
         let healthy = Plan::healthy(Kind::EverySecond, 2);
         let plan = Plan { seed, nodes: [1, 3, 0], latency_ms: 10, length_ms: 30_000, traffic, ..healthy };
         let outcome = run(&plan, Version::Current).expect("no property is violated");
-        waits_ms.extend(outcome.admitted.iter().filter(|one| one.arrived_ms >= 15_000).map(|one| one.wait_ms));
+        waits_ms
+            .extend(outcome.admitted.iter().filter(|one| one.arrived_ms >= 15_000).map(|one| one.wait_ms));
     }
     let late = waits_ms.iter().filter(|wait_ms| **wait_ms >= 200).count();
     assert!(waits_ms.len() > 250 && late * 20 < waits_ms.len(), "{late} of {}", waits_ms.len());

@@ -380,7 +380,7 @@ fn matches_selector(budget: &Budget, key: &Key, selector: &str) -> bool {
 fn selector_error(budget: &Budget, selector: Option<&str>, buckets: &[BucketView]) -> ApiError {
     let name = &budget.name;
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
-    let got = selector.map(|selector| format!(", got `{selector}`")).unwrap_or_default();
+    let got = selector.map_or_default(|selector| format!(", got `{selector}`"));
     let expected = if per.is_empty() {
         format!("no value, because {name} has no `per`{got}")
     } else if buckets.is_empty() {

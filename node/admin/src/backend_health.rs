@@ -63,8 +63,8 @@ pub(super) fn status(config: &ActiveConfig, backend: &ResourceName, now_ms: u64)
         health: verdict.to_owned(),
         condition: health(&summary),
         disabled,
-        models: upstream.map(|upstream| models(upstream, now_ms)).unwrap_or_default(),
-        addresses: upstream.map(addresses).unwrap_or_default(),
+        models: upstream.map_or_default(|upstream| models(upstream, now_ms)),
+        addresses: upstream.map_or_default(addresses),
         keys: keys.iter().flat_map(|keys| keys.stats(now_ms)).map(key_status).collect(),
     }
 }

@@ -32,7 +32,7 @@ pub(super) async fn guardrails(AdminRequest { admin, .. }: AdminRequest) -> Json
             source: source_name(stored),
             status: status_text(stored, &problems).to_owned(),
             problems: problems.iter().map(ToString::to_string).collect(),
-            summary: compiled.map(|guardrail| summarize(guardrail)).unwrap_or_default(),
+            summary: compiled.map_or_default(|guardrail| summarize(guardrail)),
         });
     }
     Json(GuardrailList { guardrails })
@@ -56,7 +56,7 @@ pub(super) async fn mcp_servers(AdminRequest { admin, .. }: AdminRequest) -> Jso
                 name: name.to_owned(),
                 route: key.name.clone(),
                 namespace: key.namespace.clone(),
-                url: backend.and_then(origin).map(|origin| origin + path).unwrap_or_default(),
+                url: backend.and_then(origin).map_or_default(|origin| origin + path),
                 source: source_name(stored),
                 status: status_text(stored, &problems).to_owned(),
                 health: state.name().to_owned(),

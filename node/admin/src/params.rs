@@ -1,7 +1,7 @@
 //! Parses query strings such as `consumer=…&group_by=model,day`. Unknown names and values are errors, so that a typo
 //! cannot silently change the result.
 
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use tollgate_ledger::query::time::{self, InvalidTime, UnknownZone};
 use tollgate_runtime::clock;
 
@@ -74,18 +74,18 @@ pub(super) const fn filter(name: &'static str) -> Parameter {
 }
 
 /// Returns the current time in the query's `time_zone`, or in UTC.
-pub(super) fn now(pairs: &[(String, String)]) -> Result<Zoned, ParamError> {
+pub(super) fn now(pairs: &[(String, String)]) -> Result<ZonedDateTime, ParamError> {
     let zone_name = pairs.iter().rfind(|(name, _)| name == "time_zone").map_or("UTC", |(_, zone)| zone);
-    Ok(clock::now().to_zoned(time::zone(zone_name)?))
+    Ok(clock::now().to_zoned_datetime(time::zone(zone_name)?))
 }
 
 /// Parses a date, a timestamp or an age.
-pub(super) fn parse_time(name: &str, value: &str, now: &Zoned) -> Result<Timestamp, ParamError> {
+pub(super) fn parse_time(name: &str, value: &str, now: &ZonedDateTime) -> Result<Timestamp, ParamError> {
     time::parse_time(value, now).map_err(|source| ParamError::InvalidTime { name: name.to_owned(), source })
 }
 
 /// Parses a time into Unix milliseconds.
-pub(super) fn parse_time_ms(name: &str, value: &str, now: &Zoned) -> Result<u64, ParamError> {
+pub(super) fn parse_time_ms(name: &str, value: &str, now: &ZonedDateTime) -> Result<u64, ParamError> {
     Ok(parse_time(name, value, now)?.as_millisecond().unsigned_abs())
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use http::Request;
 use rustls::ServerConfig;
-use rustls::crypto::ring;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -41,7 +40,7 @@ pub(super) struct Link {
 impl AdminPort {
     pub fn new(certificate: Option<CertificateFiles>, path_prefix: &'static str) -> Self {
         let tls = certificate.map(Arc::new).map(|files| {
-            let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            let mut config = ServerConfig::builder_with_provider(tollgate_crds::tls_provider())
                 .with_safe_default_protocol_versions()
                 .expect("ring has suites for TLS 1.2 and 1.3")
                 .with_no_client_auth()

@@ -103,7 +103,7 @@ async fn find(admin: &Admin) -> Vec<Retirement> {
             ..Query::default()
         };
         // Without the ledger, a warning names no teams.
-        let lines = query.run(&archiver).map(|result| result.lines).unwrap_or_default();
+        let lines = query.run(&archiver).map_or_default(|result| result.lines);
         let uses = lines.iter().map(|line| {
             let mut values = line.values().map(str::to_owned);
             let [route, backend, model, team] = std::array::from_fn(|_| values.next().unwrap_or_default());

@@ -188,7 +188,7 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
 
     let typed = filter.pattern.trim().to_lowercase();
     let similar = known.iter().find(|name| name.to_lowercase().contains(&typed));
-    let hint = similar.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
+    let hint = similar.map_or_default(|name| format!("; did you mean `{name}`?"));
     Some(format!(
         "no {} matches `{}`, in the ledger or the configuration{hint}",
         filter.field, filter.pattern

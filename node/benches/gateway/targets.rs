@@ -93,7 +93,7 @@ pub(crate) struct Target {
 impl Target {
     /// The processes of the proxy.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.process.as_ref().map(Process::pids).unwrap_or_default()
+        self.process.as_ref().map_or_default(Process::pids)
     }
 
     /// An HTTP request in the model's API, with a body of about `kilobytes` KB.

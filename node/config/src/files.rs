@@ -211,7 +211,7 @@ fn decode(bytes: Vec<u8>) -> Result<String, FileError> {
         if !bytes.len().is_multiple_of(2) {
             return Err(FileError::InvalidUtf16);
         }
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let units: Vec<u16> = bytes.as_chunks::<2>().0.iter().map(|pair| unit([pair[0], pair[1]])).collect();
         String::from_utf16(&units).map_err(|_| FileError::InvalidUtf16)
     };
     match bytes[..] {

@@ -21,7 +21,7 @@ pub(crate) fn replace(directory: &Path, name: &str, content: &[u8]) -> io::Resul
 
 /// Stores a value that the node can do without. A failure is logged.
 pub(crate) fn remember(directory: &Path, name: &str, value: &impl Serialize) {
-    let content = postcard::to_allocvec(value).map_err(io::Error::other);
+    let content = postcard::to_vec(value).map_err(io::Error::other);
     if let Err(error) = content.and_then(|content| replace(directory, name, &content)) {
         tracing::warn!("cannot write {}: {error}", directory.join(name).display());
     }

@@ -73,7 +73,7 @@ pub fn is_numerous(key: &ResourceKey) -> bool {
 pub fn key(kind: &str, namespace: &str, name: &str) -> ResourceKey {
     let known = tollgate_crds::kinds().iter().find(|known| known.kind == kind);
     ResourceKey {
-        group: known.map(|known| known.group).unwrap_or_default().to_owned(),
+        group: known.map_or_default(|known| known.group).to_owned(),
         kind: kind.to_owned(),
         namespace: namespace.to_owned(),
         name: name.to_owned(),

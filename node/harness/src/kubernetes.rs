@@ -268,7 +268,7 @@ impl Kubernetes {
 
     /// A client for concurrent requests, which kubectl cannot make.
     pub async fn client(&self) -> kube::Client {
-        let _may_be_installed_already = rustls::crypto::ring::default_provider().install_default();
+        let _may_be_installed_already = crate::tls::provider().install_default();
         let read = Kubeconfig::read_from(self.path("kubeconfig")).unwrap();
         let config = kube::Config::from_custom_kubeconfig(read, &KubeConfigOptions::default()).await.unwrap();
         kube::Client::try_from(config).unwrap()

@@ -15,6 +15,9 @@ use super::install::{cache_path, ensure_installed, newest, run, run_with_timeout
 /// The package installer for all other environments.
 const UV: &str = "uv==0.13.9";
 const VENVS: &str = "test-venvs";
+/// Part of each environment's cache key, so that another version gets new ones.
+const VERSION: &str = include_str!("../../../.python-version");
+
 /// A prepared virtual environment.
 pub struct Venv {
     python: PathBuf,
@@ -57,6 +60,7 @@ impl Venv {
         if !requirements.contains("==") {
             requirements.extend(newest());
         }
+        requirements.push_str(VERSION);
         let uv = ensure_installed(&cache_path(VENVS, "uv", UV)?, |directory| {
             run(Command::new("python3").args(["-m", "venv"]).arg(directory))?;
             run(Command::new(python(directory)).args(["-m", "pip", "install", UV]))

@@ -63,7 +63,7 @@ impl Authority {
     pub fn connector(&self, protocols: &[&str]) -> TlsConnector {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).unwrap();
-        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)
@@ -78,7 +78,7 @@ impl Identity {
     pub fn acceptor(&self, protocols: &[&str]) -> TlsAcceptor {
         let chain = CertificateDer::from_pem_slice(self.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).unwrap();
-        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ServerConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
@@ -138,4 +138,9 @@ impl Drop for TlsTerminator {
 /// Indents PEM text by four spaces, for use in a YAML block scalar.
 pub fn indented(pem: &str) -> String {
     format!("    {}\n", pem.trim_end().replace('\n', "\n    "))
+}
+
+#[expect(deprecated, reason = "the gateway uses the same provider")]
+pub(crate) fn provider() -> rustls::crypto::CryptoProvider {
+    ring::default_provider()
 }

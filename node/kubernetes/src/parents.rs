@@ -162,7 +162,7 @@ fn gateways_using_pool<'a>(
                 && reference["namespace"].as_str().unwrap_or(namespace) == pool.key.namespace
         };
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-        let rules = route.spec().map(|spec| list(&spec["rules"])).unwrap_or_default();
+        let rules = route.spec().map_or_default(|spec| list(&spec["rules"]));
         if !rules.iter().any(|rule| list(&rule["backendRefs"]).iter().any(is_this_pool)) {
             continue;
         }

@@ -63,7 +63,7 @@ impl McpClient {
         message: Option<&Message>,
     ) -> Result<Self, Refusal> {
         // A request that names no version, in its `_meta` or in a header, has the version `BATCHING` (2025-03-26).
-        let meta = message.map(Message::meta).unwrap_or_default();
+        let meta = message.map_or_default(Message::meta);
         let header = header_str(&head.headers, VERSION_HEADER);
         let version =
             meta.text(VERSION_META).or(header.map(str::to_owned)).unwrap_or_else(|| BATCHING.to_owned());
@@ -85,7 +85,7 @@ impl McpClient {
             session
         };
 
-        let capabilities = session.as_ref().map(|session| session.capabilities.clone()).unwrap_or_default();
+        let capabilities = session.as_ref().map_or_default(|session| session.capabilities.clone());
         Ok(Self { session, is_stateless: false, version, capabilities })
     }
 }

@@ -155,7 +155,7 @@ impl McpContext {
         let deleted = join_all(deletions);
 
         let notice = McpNotice::SessionEnded(
-            self.client.session.as_ref().map(|session| session.id.clone()).unwrap_or_default(),
+            self.client.session.as_ref().map_or_default(|session| session.id.clone()),
         );
         apply_notice(&self.gateway, notice.clone());
         let told = broker::broadcast(&self.gateway.broker(), &PeerRequest::McpNotice(notice));
@@ -168,7 +168,7 @@ impl McpContext {
 /// that the gateway gave the client with the server's own. The ID of another client's task becomes empty.
 fn restore_task_id(response: &mut CheckedMessage, links: &[Link]) {
     rewrite_related_task(response, &|client_id| {
-        links.iter().find_map(|link| link.own_task(client_id)).map(|(id, _node)| id).unwrap_or_default()
+        links.iter().find_map(|link| link.own_task(client_id)).map_or_default(|(id, _node)| id)
     });
 }
 

@@ -121,7 +121,7 @@ impl StateCipher {
     /// gives the same ID, because clients compare them.
     pub(super) fn sign_task(&self, principal: &str, id: &str, node: Option<u64>) -> String {
         // The result is `ID.NODE.TAG`. The node is in hexadecimal, and empty if there is none.
-        let signed = format!("{id}.{}", node.map(|node| format!("{node:x}")).unwrap_or_default());
+        let signed = format!("{id}.{}", node.map_or_default(|node| format!("{node:x}")));
         let tag = hmac::sign(&self.task_key, format!("{principal} {signed}").as_bytes());
         format!("{signed}.{}", BASE64.encode(&tag.as_ref()[..TAG_BYTES]))
     }

@@ -244,7 +244,7 @@ fn response_object(reply: &Reply) -> Value {
     match &reply.payload {
         Payload::Json(bytes) | Payload::Text(bytes) => parse(bytes),
         Payload::Events(events) => {
-            events.frames.last().map(|last| parse(&last.bytes)["response"].take()).unwrap_or_default()
+            events.frames.last().map_or_default(|last| parse(&last.bytes)["response"].take())
         }
     }
 }

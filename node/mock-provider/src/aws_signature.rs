@@ -84,7 +84,7 @@ fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Vec<&str>)> {
 
 fn read_date(text: &str) -> Option<Timestamp> {
     let civil = jiff::civil::DateTime::strptime("%Y%m%dT%H%M%SZ", text).ok()?;
-    let utc = civil.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
+    let utc = civil.to_zoned_datetime(jiff::tz::TimeZone::UTC).ok()?;
     Some(utc.timestamp())
 }
 

@@ -269,8 +269,8 @@ mod tests {
             let found = match find(dialects, &method, &uri, &HeaderMap::new()) {
                 Err(error) => error.status.as_u16().to_string(),
                 Ok(route) => {
-                    let deployment = route.deployment.map(|d| format!(" {d}")).unwrap_or_default();
-                    let model = route.model.map(|model| format!(" of {model}")).unwrap_or_default();
+                    let deployment = route.deployment.map_or_default(|d| format!(" {d}"));
+                    let model = route.model.map_or_default(|model| format!(" of {model}"));
                     format!("{:?} {:?}{deployment}{model}", route.endpoint, route.dialect)
                 }
             };

@@ -194,7 +194,7 @@ impl Permit {
 
     /// Identifies the permit's principal in the queues for compute threads.
     pub fn owner(&self) -> Owner {
-        self.principal.as_ref().map(|principal| Owner(Arc::as_ptr(&principal.0).addr())).unwrap_or_default()
+        self.principal.as_ref().map_or_default(|principal| Owner(Arc::as_ptr(&principal.0).addr()))
     }
 
     pub const fn principal(&self) -> Option<&Principal> {

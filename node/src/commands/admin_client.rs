@@ -149,7 +149,7 @@ async fn exchange(
     if let Some(payload) = &payload {
         request = request.header(header::CONTENT_TYPE, payload.content_type);
     }
-    let body = payload.map(|payload| payload.body).unwrap_or_default();
+    let body = payload.map_or_default(|payload| payload.body);
     let request = request.body(body).map_err(|error| error.to_string())?;
 
     // The admin token must not pass a proxy in the clear.

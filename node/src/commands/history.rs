@@ -75,16 +75,13 @@ pub(crate) fn rollback(Rollback { revision, only, dry_run, query_args }: &Rollba
         Err(message) => return fail(&message),
     };
 
-    if query_args.json {
-        print(&format!("{text}\n"));
-    } else {
-        print(&format_result(&result, if *dry_run { " (dry run)" } else { "" }));
-        if result.resources.is_empty() && result.manual_steps.is_empty() {
-            report("nothing was changed, because nothing is left to undo");
-        }
+    let suffix = if *dry_run { " (dry run)" } else { "" };
+    let printed = print(&if query_args.json { format!("{text}\n") } else { format_result(&result, suffix) });
+    if !query_args.json && result.resources.is_empty() && result.manual_steps.is_empty() {
+        report("nothing was changed, because nothing is left to undo");
     }
     if result.manual_steps.is_empty() || *dry_run {
-        return ExitCode::SUCCESS;
+        return printed;
     }
     report("the rollback is incomplete until the owners of these resources have changed them");
     ExitCode::from(INCOMPLETE)

@@ -146,7 +146,7 @@ fn add_key(target: &AdminArgs, request: &KeyChange) -> Result<String, String> {
     let Some(AddedKey { consumer, name, not_after, .. }) = result.added else {
         return Ok("the key".to_owned());
     };
-    let expiry = not_after.map(|at| format!(" (valid until {at})")).unwrap_or_default();
+    let expiry = not_after.map_or_default(|at| format!(" (valid until {at})"));
     Ok(format!("{}/{name}{expiry}", without_default_namespace(&consumer)))
 }
 

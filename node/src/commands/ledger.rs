@@ -57,7 +57,7 @@ fn time_range(LedgerArgs { times, month, .. }: &LedgerArgs) -> Result<TimeRange,
         None => return Ok(times.clone()),
         Some("") => {
             let zone = times.time_zone.as_deref().and_then(|name| time::zone(name).ok());
-            Timestamp::now().to_zoned(zone.unwrap_or(TimeZone::UTC)).date().first_of_month()
+            Timestamp::now().to_zoned_datetime(zone.unwrap_or(TimeZone::UTC)).date().first_of_month()
         }
         Some(month) => parse_month(month)?,
     };
@@ -139,7 +139,7 @@ fn format_segments(list: &SegmentList) -> String {
 
     let SegmentList { rows_in_memory, expired, .. } = list;
     let format = cell(&list.format);
-    let exported = list.exported.map(|count| format!(", {count} exported")).unwrap_or_default();
+    let exported = list.exported.map_or_default(|count| format!(", {count} exported"));
     let retention = list.retention_days.map_or_else(|| "forever".to_owned(), |days| format!("{days}d"));
     format!(
         "{table}\ndata format {format}, {rows_in_memory} rows in memory{exported}\n\

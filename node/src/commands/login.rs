@@ -143,7 +143,7 @@ fn describe(target: &AdminArgs) -> Result<String, String> {
     // Without an admin token, the request uses the session that was just saved.
     let session = AdminArgs { admin_token: None, admin_token_file: None, ..target.clone() };
     let Me { grant, mut teams, .. } = fetch(&session, "/v1/me")?;
-    let team = grant.team.as_ref().map(|team| format!(", team {team}")).unwrap_or_default();
+    let team = grant.team.as_ref().map_or_default(|team| format!(", team {team}"));
     let mut lines = vec![format!("Signed in as {}: {}{team}.", cell(&grant.user), grant.role)];
 
     if grant.role != Extensible::Known(Role::ReadOnly) {

@@ -99,9 +99,9 @@ pub(super) fn recover(query_args: &QueryArgs, path: &str) -> ExitCode {
         Err(message) => return fail(&message),
     };
     let recovery: Recovery = parse_response(&text).unwrap_or_default();
-    print(&if query_args.json { text } else { format_recovery(&recovery) });
+    let printed = print(&if query_args.json { text } else { format_recovery(&recovery) });
     if recovery.recovered {
-        return print(if query_args.json { "" } else { "cluster recovered; this node is the leader\n" });
+        return if query_args.json { printed } else { print("cluster recovered; this node is the leader\n") };
     }
     fail(
         "nothing was changed: these nodes may still be running behind a partition, and two clusters would \

@@ -75,14 +75,14 @@ pub(crate) fn diff(Diff { files, prune, query_args }: &Diff) -> ExitCode {
     let (mut result, text) = match response {
         Ok(parsed) => parsed,
         Err(message) => {
-            fail(&message);
+            super::report(&format!("tollgate: {message}"));
             return ExitCode::from(DIFF_FAILED);
         }
     };
 
     result.resources.retain(|change| change.action != UNCHANGED);
-    if query_args.json {
-        print(&format!("{text}\n"));
+    let printed = if query_args.json {
+        print(&format!("{text}\n"))
     } else {
         if !result.replaced_files.is_empty() {
             super::report(&format!(
@@ -90,7 +90,10 @@ pub(crate) fn diff(Diff { files, prune, query_args }: &Diff) -> ExitCode {
                 sanitize(&result.replaced_files.join(", "))
             ));
         }
-        print(&format_result(&result, ""));
+        print(&format_result(&result, ""))
+    };
+    if printed != ExitCode::SUCCESS {
+        return ExitCode::from(DIFF_FAILED);
     }
     if result.resources.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

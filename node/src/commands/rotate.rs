@@ -15,7 +15,7 @@ use crate::settings::{RotateCommand, RotateKeyArgs};
 pub(crate) fn run(command: &RotateCommand) -> ExitCode {
     match command {
         RotateCommand::JoinToken { valid_hours, target } => {
-            let query = valid_hours.map(|hours| format!("?valid_hours={hours}")).unwrap_or_default();
+            let query = valid_hours.map_or_default(|hours| format!("?valid_hours={hours}"));
             print_result(call_admin(target, Method::POST, &format!("/v1/cluster/join-token{query}")))
         }
         RotateCommand::GossipKey(target) => {

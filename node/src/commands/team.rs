@@ -59,13 +59,13 @@ fn team_table(list: &TeamList) -> String {
 }
 
 fn describe_limit(TeamLimit { limit, every, overrides, .. }: &TeamLimit) -> String {
-    let period = every.as_ref().map(|every| format!("/{every}")).unwrap_or_default();
+    let period = every.as_ref().map_or_default(|every| format!("/{every}"));
     // The override for the whole team that applies now. One with an end takes precedence over one without.
     let in_force = overrides.iter().filter(|one| one.user.is_none()).max_by_key(|one| one.until_ms);
     let others = match (in_force, overrides.len()) {
         (Some(own), _) => {
             let end = own.until_ms.and_then(|ms| Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok());
-            let until = end.map(|end| format!(" until {end}")).unwrap_or_default();
+            let until = end.map_or_default(|end| format!(" until {end}"));
             format!(" (now ${}{until})", format_dollars(own.limit))
         }
         (None, 0) => String::new(),

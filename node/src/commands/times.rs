@@ -21,7 +21,7 @@ impl TimeRange {
     pub(super) fn format_time(&self, at_ms: u64) -> String {
         let zone = self.time_zone.as_ref().and_then(|name| time::zone(name).ok());
         match (timestamp(at_ms), zone) {
-            (Some(at), Some(zone)) => at.to_zoned(zone).strftime("%Y-%m-%d %H:%M:%S %Z").to_string(),
+            (Some(at), Some(zone)) => at.to_zoned_datetime(zone).strftime("%Y-%m-%d %H:%M:%S %Z").to_string(),
             _ => format_time(Some(at_ms)),
         }
     }

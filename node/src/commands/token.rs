@@ -59,7 +59,7 @@ fn create(
         print_warning(warning);
     }
 
-    let expiry = not_after.map(|at| format!(" (valid until {at})")).unwrap_or_default();
+    let expiry = not_after.map_or_default(|at| format!(" (valid until {at})"));
     eprintln!("{name}{expiry} is created. The token is not shown again:");
     Ok(token + "\n")
 }

@@ -63,14 +63,15 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
         Ok(compiled) => compiled,
         Err(reason) => return fail(&reason),
     };
-    for problem in &problems {
-        super::print(&format!("{problem}\n"));
-    }
+    let mut lines: Vec<String> = problems.iter().map(|problem| format!("{problem}\n")).collect();
     let closed = snapshot.backends.iter().filter_map(|backend| backend.closed_preset_warning());
     let retirements = snapshot.retirements(clock::unix_hour(clock::unix_ms()) / 24, &[]);
     let retirements = retirements.iter().map(ToString::to_string);
     for warning in snapshot.unmetered_routes().into_iter().chain(closed).chain(retirements) {
-        super::print(&format!("warning: {warning}\n"));
+        lines.push(format!("warning: {warning}\n"));
+    }
+    if super::print(&lines.concat()) != ExitCode::SUCCESS {
+        return ExitCode::FAILURE;
     }
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
     let warnings = match problems.len() - errors {

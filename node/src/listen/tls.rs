@@ -6,7 +6,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{DistinguishedName, ServerConfig};
@@ -95,7 +94,7 @@ impl Certificates {
 }
 
 fn server_config(keys: SniResolver, validation: Option<&Arc<ClientValidation>>) -> Arc<ServerConfig> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = tollgate_crds::tls_provider();
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .expect("ring has suites for TLS 1.2 and 1.3");

@@ -28,7 +28,7 @@ impl NodeLog {
             reported = dropped;
             Ok(())
         };
-        let dropped = Counter::from_arc(Arc::clone(&DROPPED));
+        let dropped = Counter::from_arc(Arc::<AtomicU64>::clone(&DROPPED));
         Ok(Self(Arc::new(LineLog::start("log", Mode::Ordered, dropped, write)?)))
     }
 

@@ -151,10 +151,7 @@ fn record<'a>(
 fn failed_attempt(context: &RequestContext, attempt: &FailedAttempt) -> requests::FailedAttempt {
     let message = with_provider_error(context, &attempt.message, attempt.provider_error.as_deref());
     requests::FailedAttempt {
-        backend: context
-            .backend_of(attempt.candidate)
-            .map(|backend| backend.name.to_string())
-            .unwrap_or_default(),
+        backend: context.backend_of(attempt.candidate).map_or_default(|backend| backend.name.to_string()),
         after_us: micros(attempt.at.saturating_duration_since(context.started)),
         reason: attempt.reason.to_owned(),
         message: truncate(&message).to_owned(),

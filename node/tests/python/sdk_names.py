@@ -7,10 +7,10 @@ import os
 import sys
 from collections.abc import Iterator
 from importlib import import_module
-from typing import Literal, get_args, get_origin
+from typing import Literal, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel
-from typing_extensions import get_type_hints, is_typeddict
+from typing_extensions import is_typeddict
 
 Names = Iterator[tuple[str, str]]
 

@@ -95,7 +95,7 @@ pub(super) async fn fetch_text(
     timeout: Duration,
     egress: &Egress,
 ) -> Result<String, FetchError> {
-    let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+    let server = request.uri().authority().map_or_default(ToString::to_string);
     let failed = |message| FetchError { is_client_error: false, message };
     let has_no_body = request.body().is_empty();
     let secrets = secrets_of(&request);

@@ -66,7 +66,7 @@ pub struct Redactor(Option<Box<State>>);
 #[derive(Default)]
 struct State {
     /// The header values and URL parts that contain secrets.
-    values: SmallVec<[HeaderValue; 1]>,
+    values: SmallVec<HeaderValue, 1>,
     /// Whether an error has begun, so that everything from there on is masked.
     has_error: bool,
     /// Before an error: a copy of the last bytes that were passed on, to find a marker that is split between chunks.
@@ -81,7 +81,7 @@ impl Redactor {
     pub fn new(headers: &HeaderMap, in_url: Option<UrlSecrets>) -> Self {
         let sensitive = headers.values().filter(|value| value.is_sensitive()).cloned();
         let values = sensitive.chain(in_url.into_iter().flat_map(|UrlSecrets(values)| values));
-        let values: SmallVec<_> = values.filter(|value| secret(value).len() >= MASK.len()).collect();
+        let values: SmallVec<_, _> = values.filter(|value| secret(value).len() >= MASK.len()).collect();
         Self((!values.is_empty()).then(|| Box::new(State { values, ..State::default() })))
     }
 

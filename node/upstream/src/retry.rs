@@ -37,7 +37,7 @@ impl RetryBudget {
 
     /// Spends one retry. Returns false if the budget is exhausted.
     pub fn spend(&self) -> bool {
-        let spent = self.tenths.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tenths| {
+        let spent = self.tenths.try_update(Ordering::Relaxed, Ordering::Relaxed, |tenths| {
             (tenths >= COST_TENTHS).then_some(tenths - COST_TENTHS)
         });
         spent.is_ok()

@@ -27,10 +27,10 @@ use super::{Endpoint, Upstream};
 const MAX_ATTEMPTS: usize = 3;
 
 /// The indexes of the endpoints to try, best first.
-pub(crate) type Order = SmallVec<[usize; MAX_ATTEMPTS]>;
+pub(crate) type Order = SmallVec<usize, MAX_ATTEMPTS>;
 
 /// Most backends have one endpoint. Room for more would enlarge the future of every request.
-type Endpoints<'u> = SmallVec<[Cow<'u, Endpoint>; 1]>;
+type Endpoints<'u> = SmallVec<Cow<'u, Endpoint>, 1>;
 
 /// What decides among a backend's endpoints, besides their health and load.
 #[derive(Clone, Copy)]
@@ -125,7 +125,7 @@ impl Upstream {
     /// Orders the endpoints by what this node has seen of them.
     fn rank(&self, preference: &Preference<'_>, now_ms: u64) -> Order {
         if self.endpoints.len() == 1 {
-            return Order::from_elem(0, 1);
+            return Order::from([0]);
         }
         // The load balancer breaks ties with this number. Counting it up gives round robin.
         let tie_breaker = match preference.algorithm {
@@ -140,7 +140,7 @@ impl Upstream {
         order(&mut self.targets(preference, now_ms), tie_breaker)
     }
 
-    fn targets(&self, preference: &Preference<'_>, now_ms: u64) -> SmallVec<[Target; 8]> {
+    fn targets(&self, preference: &Preference<'_>, now_ms: u64) -> SmallVec<Target, 8> {
         let Preference { request, algorithm, hash, failed } = preference;
         let uses_load = matches!(algorithm, Algorithm::Conversation | Algorithm::LeastRequest);
         let target = |endpoint: &Endpoint| {
@@ -261,7 +261,7 @@ impl<'u> EndpointSelection<'u> {
         if let Some(changed) = changed {
             *body = changed.into();
         }
-        let endpoints: SmallVec<_> =
+        let endpoints: SmallVec<_, _> =
             addresses.iter().filter_map(|address| upstream.endpoint_at(address)).collect();
         if endpoints.is_empty() {
             let addresses = addresses.join(",");

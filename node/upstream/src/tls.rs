@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, Error, RootCertStore};
@@ -18,7 +18,7 @@ pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, String> {
 
 /// The configuration for one backend's policy. With `only_h2`, HTTP/1.1 is not offered in the handshake.
 pub(crate) fn client_config(settings: &UpstreamTls, only_h2: bool) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = tollgate_crds::tls_provider();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;

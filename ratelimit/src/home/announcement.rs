@@ -39,7 +39,7 @@ pub(super) fn encode(demands: &[Demand]) -> String {
     let mut text = String::new();
     for Demand { bucket, requests, vote } in demands {
         let before = text.len();
-        let vote = vote.map(|node| format!("{:x}", node.0)).unwrap_or_default();
+        let vote = vote.map_or_default(|node| format!("{:x}", node.0));
         write!(text, "{:x}:{requests:x}:{vote} ", bucket.0).expect("a string takes any text");
         if text.len() > MAX_ANNOUNCEMENT_BYTES {
             text.truncate(before);

@@ -216,7 +216,7 @@ impl QuotaState {
 
     /// A budget's overrides.
     pub fn overrides(&self, budget: BudgetId) -> Overrides {
-        self.accounts.budgets.get(&budget).map(BudgetEntry::overrides).unwrap_or_default()
+        self.accounts.budgets.get(&budget).map_or_default(BudgetEntry::overrides)
     }
 
     /// The usage table.

@@ -43,7 +43,7 @@ pub struct WalletReservation {
     portion_count: usize,
     /// One per portion at first. A portion gets another piece if it is extended from a newer lease, as happens after
     /// the end of a window.
-    pieces: SmallVec<[Piece; INLINE_PORTIONS]>,
+    pieces: SmallVec<Piece, INLINE_PORTIONS>,
     /// Only set if no budget applies. Other reservations reach the shared state through their leases, so that requests
     /// do not all contend on one reference count.
     shared: Option<Arc<SharedState>>,
@@ -82,7 +82,7 @@ pub struct PaidPortion {
 #[derive(Debug)]
 pub struct PendingSettlement {
     id: u64,
-    pieces: SmallVec<[SpentPiece; INLINE_PORTIONS]>,
+    pieces: SmallVec<SpentPiece, INLINE_PORTIONS>,
     /// Only set if there are no pieces, as in `WalletReservation`.
     shared: Option<Arc<SharedState>>,
 }
@@ -144,7 +144,7 @@ pub(super) fn reserve(
         // No particular portion is the cause, so the first one is named.
         return Err(Refused { portion: 0, reason: RefusalReason::Draining });
     }
-    let mut pieces: SmallVec<[Piece; INLINE_PORTIONS]> = SmallVec::new();
+    let mut pieces: SmallVec<Piece, INLINE_PORTIONS> = SmallVec::new();
     for (portion, Portion { local_bucket, amount }) in portions.iter().enumerate() {
         // Take at least 1, because a lease may be closed as soon as nothing is reserved from it.
         match local_bucket.take((*amount).max(1), precedence(local_bucket), now) {
@@ -193,7 +193,7 @@ impl WalletReservation {
     /// Extends every portion or none. `more` has one amount per portion, in order. If the reservation's own lease
     /// cannot provide an amount, the local bucket's current lease is used.
     pub fn extend(&mut self, more: &[Amount], now: NodeTime) -> Result<(), Refused> {
-        let mut added: SmallVec<[Piece; INLINE_PORTIONS]> = SmallVec::new();
+        let mut added: SmallVec<Piece, INLINE_PORTIONS> = SmallVec::new();
         for (portion, &amount) in more.iter().take(self.portion_count).enumerate() {
             if amount == 0 {
                 continue;
@@ -246,7 +246,7 @@ impl WalletReservation {
     }
 
     /// Adds pieces. One for the same portion and lease as an existing piece is merged into it.
-    fn join(&mut self, added: SmallVec<[Piece; INLINE_PORTIONS]>) {
+    fn join(&mut self, added: SmallVec<Piece, INLINE_PORTIONS>) {
         for piece in added {
             let same =
                 |own: &&mut Piece| own.portion == piece.portion && Arc::ptr_eq(&own.handle, &piece.handle);
@@ -280,7 +280,7 @@ impl WalletReservation {
     pub fn spend(mut self, actual: &[Amount]) -> PendingSettlement {
         // Taking the pieces, and `shared` below, leaves nothing for `Drop` to release or end.
         let pieces = mem::take(&mut self.pieces);
-        let mut paid: SmallVec<[Paid; INLINE_PORTIONS]> = SmallVec::with_capacity(pieces.len());
+        let mut paid: SmallVec<Paid, INLINE_PORTIONS> = SmallVec::with_capacity(pieces.len());
         for (at, piece) in pieces.iter().enumerate() {
             if let Some(prepaid) = piece.prepaid {
                 // Release what an extension has added since the prepayment.

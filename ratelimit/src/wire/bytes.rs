@@ -1,6 +1,8 @@
 //! Postcard encoding for everything that this crate stores or sends. Values are appended to the caller's buffer, and
 //! `read` rejects trailing bytes. Journals and snapshots also share their chained checksum.
 
+use std::convert::Infallible;
+
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,18 +12,20 @@ struct Tail<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Tail<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_extend(&mut self, data: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, data: &[u8]) -> Result<(), Infallible> {
         self.0.extend_from_slice(data);
         Ok(())
     }
 
-    fn try_push(&mut self, data: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, data: u8) -> Result<(), Infallible> {
         self.0.push(data);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

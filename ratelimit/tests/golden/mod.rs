@@ -43,15 +43,14 @@ fn named(value: &impl Debug) -> String {
 /// Checks that there is exactly one sample per variant, in declaration order.
 fn check_variants<T: Serialize + DeserializeOwned + Debug>(samples: &[T]) {
     for (at, sample) in samples.iter().enumerate() {
-        let bytes = postcard::to_allocvec(sample).unwrap();
+        let bytes = postcard::to_vec(sample).unwrap();
         assert_eq!(usize::from(bytes[0]), at, "{sample:?} is in its place");
     }
     // An existing variant would decode, or fail on its missing fields.
     let next = [u8::try_from(samples.len()).unwrap()];
     let refused = postcard::from_bytes::<T>(&next).map(|_| ()).unwrap_err();
-    assert_eq!(
-        refused,
-        postcard::Error::SerdeDeCustom,
+    assert!(
+        matches!(refused, postcard::DeserializerError::Custom(_)),
         "{} has a variant without a sample",
         named(&samples[0])
     );
@@ -98,7 +97,7 @@ fn check_form<T: PartialEq + Debug>(
 /// Appends the encodings of values that are only sent inside other messages.
 fn part<T: Serialize + Debug>(text: &mut String, samples: &[T]) {
     for sample in samples {
-        writeln!(text, "{} {}", named(sample), hex(&postcard::to_allocvec(sample).unwrap())).unwrap();
+        writeln!(text, "{} {}", named(sample), hex(&postcard::to_vec(sample).unwrap())).unwrap();
     }
     text.push('\n');
 }

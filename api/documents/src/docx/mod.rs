@@ -30,9 +30,8 @@ pub(crate) fn read(file: &[u8], budget: &mut Budget, extracted: &mut Extracted) 
         .collect();
     let index_of = |wanted: &str| names.iter().position(|name| name == wanted);
 
-    let [content_types, relationships] = [package::CONTENT_TYPES, package::RELATIONSHIPS].map(|name| {
-        index_of(name).map(|index| expand(&mut archive, index, budget, extracted)).unwrap_or_default()
-    });
+    let [content_types, relationships] = [package::CONTENT_TYPES, package::RELATIONSHIPS]
+        .map(|name| index_of(name).map_or_default(|index| expand(&mut archive, index, budget, extracted)));
     let package = Package::parse(&content_types, &relationships);
     let main = index_of(package.main_part()?)?;
     let others = (0..names.len()).filter(|index| *index != main);

@@ -43,17 +43,17 @@ impl Package {
         for element in elements(content_types).chain(elements(relationships)) {
             let value = |name: &str| normalized(attribute(&element, name).unwrap_or_default().as_bytes());
             match element.local_name().as_ref() {
-                b"Default" => {
+                "Default" => {
                     package.types_by_extension.insert(value("Extension"), value("ContentType"));
                 }
-                b"Override" => {
+                "Override" => {
                     package.types_by_name.insert(value("PartName"), value("ContentType"));
                 }
                 // The transitional and the strict schema have different URIs with the same ending.
-                b"Relationship" if value("Type").ends_with("/officedocument") => {
+                "Relationship" if value("Type").ends_with("/officedocument") => {
                     package.main_part = Some(value("Target"));
                 }
-                b"Relationship" if value("Type").ends_with("/thumbnail") => {
+                "Relationship" if value("Type").ends_with("/thumbnail") => {
                     package.thumbnail = Some(value("Target"));
                 }
                 _ => {}

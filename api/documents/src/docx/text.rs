@@ -12,12 +12,12 @@ use quick_xml::events::{BytesStart, Event};
 const MAX_DEPTH: usize = 1_024;
 /// The elements whose text is skipped, because it is a position, a date, a count or a version.
 #[rustfmt::skip]
-const NUMBERS: [&[u8]; 9] = [
-    b"posOffset", b"pctWidth", b"pctHeight", b"created", b"modified", b"lastPrinted", b"revision", b"Application",
-    b"AppVersion",
+const NUMBERS: [&str; 9] = [
+    "posOffset", "pctWidth", "pctHeight", "created", "modified", "lastPrinted", "revision", "Application",
+    "AppVersion",
 ];
 /// The elements that are shown beside the line that has them, or instead of another element.
-const FLOATING: [&[u8]; 5] = [b"drawing", b"pict", b"object", b"rt", b"Fallback"];
+const FLOATING: [&str; 5] = ["drawing", "pict", "object", "rt", "Fallback"];
 
 /// Which text of a part with tracked changes (17.13.5) is read. Hidden text counts as deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -114,9 +114,8 @@ pub(super) fn attribute(element: &BytesStart<'_>, name: &str) -> Option<String> 
     let mut attributes = element.attributes();
     // The check for duplicates takes quadratic time.
     attributes.with_checks(false);
-    let found =
-        attributes.map_while(Result::ok).find(|one| one.key.local_name().as_ref() == name.as_bytes())?;
-    Some(quick_xml::escape::unescape(&String::from_utf8_lossy(&found.value)).ok()?.into_owned())
+    let found = attributes.map_while(Result::ok).find(|one| one.key.local_name().as_ref() == name)?;
+    Some(quick_xml::escape::unescape(&found.value).ok()?.into_owned())
 }
 
 impl Reader {
@@ -128,12 +127,10 @@ impl Reader {
                 Event::Start(_) if self.parents.len() == MAX_DEPTH => return None,
                 Event::Start(element) => self.start(&element),
                 Event::End(element) => self.end(element.local_name().as_ref()),
-                Event::Text(text) => self.add_content(&text.decode().ok()?),
-                Event::CData(text) => self.add_content(&text.decode().ok()?),
+                Event::Text(text) => self.add_content(&text.into_inner()),
+                Event::CData(text) => self.add_content(&text.into_inner()),
                 Event::GeneralRef(name) => {
-                    self.add_content(
-                        &quick_xml::escape::unescape(&format!("&{};", name.decode().ok()?)).ok()?,
-                    );
+                    self.add_content(&quick_xml::escape::unescape(&format!("&{};", name.into_inner())).ok()?);
                 }
                 Event::Eof => break,
                 Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
@@ -151,18 +148,18 @@ impl Reader {
         self.add_attributes(element);
 
         match name {
-            b"ins" | b"moveTo" => self.start_change(Change { is_inserted: true, ..self.scope.change }),
-            b"del" | b"moveFrom" => self.start_change(Change { is_deleted: true, ..self.scope.change }),
-            b"vanish" if is_on(element) => self.hide_run(),
-            b"pPr" => self.scope.is_in_paragraph_format = true,
-            b"tc" => self.scope.is_in_cell = true,
+            "ins" | "moveTo" => self.start_change(Change { is_inserted: true, ..self.scope.change }),
+            "del" | "moveFrom" => self.start_change(Change { is_deleted: true, ..self.scope.change }),
+            "vanish" if is_on(element) => self.hide_run(),
+            "pPr" => self.scope.is_in_paragraph_format = true,
+            "tc" => self.scope.is_in_cell = true,
             // A tab in a paragraph's format is a tab stop.
-            b"tab" if self.scope.is_in_paragraph_format => {}
-            b"tab" | b"ptab" | b"br" | b"cr" if self.scope.is_in_cell => self.add_run(" "),
-            b"tab" | b"ptab" => self.add_run("\t"),
-            b"br" | b"cr" => self.add_run("\n"),
-            b"noBreakHyphen" => self.add_run("-"),
-            b"fldChar" => self.add_aside("\n"),
+            "tab" if self.scope.is_in_paragraph_format => {}
+            "tab" | "ptab" | "br" | "cr" if self.scope.is_in_cell => self.add_run(" "),
+            "tab" | "ptab" => self.add_run("\t"),
+            "br" | "cr" => self.add_run("\n"),
+            "noBreakHyphen" => self.add_run("-"),
+            "fldChar" => self.add_aside("\n"),
             _ if FLOATING.contains(&name) => {
                 self.interrupted.push(std::mem::take(&mut self.part.text));
                 self.scope.is_in_cell = false;
@@ -171,26 +168,26 @@ impl Reader {
         }
     }
 
-    fn end(&mut self, name: &[u8]) {
+    fn end(&mut self, name: &str) {
         self.end_value();
         self.scope = self.parents.pop().unwrap_or_default();
         match name {
-            b"p" => {
+            "p" => {
                 // Without its end, a paragraph continues in the next one.
                 let end = std::mem::take(&mut self.paragraph_end);
                 if self.shows(end) {
                     self.add(if self.scope.is_in_cell { " " } else { "\n" });
                 }
             }
-            b"tc" => self.add("\t"),
-            b"tr" => {
+            "tc" => self.add("\t"),
+            "tr" => {
                 if self.part.text.ends_with('\t') {
                     self.part.text.pop();
                     self.bytes -= 1;
                 }
                 self.add("\n");
             }
-            b"tbl" => self.add("\n"),
+            "tbl" => self.add("\n"),
             _ if FLOATING.contains(&name) => self.end_floating(),
             _ => {}
         }
@@ -285,10 +282,10 @@ impl Reader {
     }
 }
 
-fn content_of(element: &[u8]) -> Content {
+fn content_of(element: &str) -> Content {
     match element {
-        b"t" | b"delText" => Content::Run,
-        b"instrText" | b"delInstrText" => Content::Instruction,
+        "t" | "delText" => Content::Run,
+        "instrText" | "delInstrText" => Content::Instruction,
         _ if NUMBERS.contains(&element) => Content::Number,
         _ => Content::Value,
     }
@@ -298,18 +295,18 @@ fn content_of(element: &[u8]) -> Content {
 fn text_attributes(element: &BytesStart<'_>) -> &'static [&'static str] {
     match element.local_name().as_ref() {
         // Links
-        b"Relationship" if attribute(element, "TargetMode").is_some() => &["Target"],
-        b"hyperlink" | b"hlinkClick" => &["tooltip"],
-        b"fldSimple" => &["instr"],
+        "Relationship" if attribute(element, "TargetMode").is_some() => &["Target"],
+        "hyperlink" | "hlinkClick" => &["tooltip"],
+        "fldSimple" => &["instr"],
         // The descriptions of images, and watermarks
-        b"docPr" | b"cNvPr" => &["title", "descr"],
-        b"shape" => &["alt"],
-        b"textpath" => &["string"],
+        "docPr" | "cNvPr" => &["title", "descr"],
+        "shape" => &["alt"],
+        "textpath" => &["string"],
         // Form fields, variables, the captions of tables, and the labels of lists
-        b"listItem" => &["displayText", "value"],
-        b"tblCaption" | b"tblDescription" | b"listEntry" | b"default" | b"alias" | b"helpText"
-        | b"statusText" | b"docVar" | b"lvlText" => &["val"],
-        b"comment" | b"ins" | b"del" | b"moveFrom" | b"moveTo" => &["author"],
+        "listItem" => &["displayText", "value"],
+        "tblCaption" | "tblDescription" | "listEntry" | "default" | "alias" | "helpText" | "statusText"
+        | "docVar" | "lvlText" => &["val"],
+        "comment" | "ins" | "del" | "moveFrom" | "moveTo" => &["author"],
         _ => &[],
     }
 }

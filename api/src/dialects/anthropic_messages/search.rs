@@ -84,7 +84,7 @@ pub(super) struct Input {
 
 /// The query in the JSON of a search's `input`.
 pub(super) fn query(input: &str) -> String {
-    serde_json::from_str(input).map(|Input { query }| query).unwrap_or_default()
+    serde_json::from_str(input).map_or_default(|Input { query }| query)
 }
 
 /// The pages in a list of results or citations. A failed search has an object instead, and no pages.

@@ -93,7 +93,7 @@ fn changed_tool(mut block: Fields<'_>, request: &mut Request) -> Result<String, 
         "tool_definition" => {
             let known = request.tools.len();
             decode_request::tool(tool.required_object("definition")?, request)?;
-            Ok(request.tools.get(known).map(|added| added.name.clone()).unwrap_or_default())
+            Ok(request.tools.get(known).map_or_default(|added| added.name.clone()))
         }
         _ => Err(tool.refuse("type", "only Anthropic can call MCP servers.")),
     }

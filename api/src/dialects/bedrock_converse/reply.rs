@@ -45,7 +45,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         blocks: message.content.into_iter().filter_map(decode_block).collect(),
         stop: Stop { reason: stop_reason(&response.stop_reason.unwrap_or_default())?, sequence: None },
         usage: response.usage.as_ref().map(Usage::from),
-        extras: response.service_tier.map(Into::into).unwrap_or_default(),
+        extras: response.service_tier.map_or_default(Into::into),
         // A Converse response has no ID, model name or timestamp.
         ..Reply::default()
     })

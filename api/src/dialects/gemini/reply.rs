@@ -58,7 +58,7 @@ fn decode_candidate(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<Reply
     let mut reply = Reply {
         blocks,
         stop: Stop { reason: stop_reason(&name)?.or_tool_use(tool_use), sequence: None },
-        logprobs: candidate.logprobs_result.map(LogprobsRead::into_tokens).unwrap_or_default(),
+        logprobs: candidate.logprobs_result.map_or_default(LogprobsRead::into_tokens),
         extras: Extras {
             grounding_metadata: candidate.grounding_metadata.map(Json::from),
             safety_ratings: candidate.safety_ratings.map(Json::from),

@@ -41,7 +41,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         stop: stop(reason, matched),
         blocks,
         usage: response.usage.map(|usage| usage.usage()),
-        logprobs: choice.logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
+        logprobs: choice.logprobs.map_or_default(LogprobsRead::into_tokens),
         ..Reply::default()
     })
 }
@@ -83,7 +83,7 @@ fn thinking(block: ThinkingRead<'_>) -> Option<Block> {
         return Some(Block::RedactedThinking { data });
     }
     let signature = non_empty(block.signature);
-    let text = block.thinking.map(Text::into_string).unwrap_or_default();
+    let text = block.thinking.map_or_default(Text::into_string);
     (!text.is_empty() || signature.is_some()).then_some(Block::Thinking { text, signature })
 }
 

@@ -141,7 +141,7 @@ impl ToolSet {
             if kind == "grammar" {
                 let syntax: String = format.required("syntax")?;
                 let grammar: String = format.required("definition")?;
-                let before = description.map(|text| text + "\n\n").unwrap_or_default();
+                let before = description.map_or_default(|text| text + "\n\n");
                 description = Some(format!("{before}Its input matches this {syntax} grammar:\n{grammar}"));
             }
             format.finish()?;

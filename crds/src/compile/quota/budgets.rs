@@ -470,7 +470,7 @@ fn report_single_priority(
     }
     let targets = context.base.reach.routing.single_priority.iter();
     let expected = targets.filter(|target| target.is_covered_by(compiled)).map(|target| {
-        let name = target.rule_name.as_ref().map(|name| format!(", rule {name},")).unwrap_or_default();
+        let name = target.rule_name.as_ref().map_or_default(|name| format!(", rule {name},"));
         format!(
             "rules with more than one backend priority (route {}{name} has a single priority, so requests over the budget are refused)",
             target.route

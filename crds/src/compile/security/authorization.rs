@@ -61,7 +61,7 @@ fn rule(
     let ranges = client_cidrs.as_deref().unwrap_or_default();
     Some(AccessRule {
         verdict: verdict(*action),
-        methods: operation.as_ref().map(|operation| operation.methods.clone()).unwrap_or_default(),
+        methods: operation.as_ref().map_or_default(|operation| operation.methods.clone()),
         networks: networks::read(loaded, &format!("{path}.clientCIDRs"), ranges, problems)?,
         headers: headers.iter().flatten().map(header).collect(),
         token: jwt.as_ref().map(token),

@@ -34,8 +34,8 @@ impl BudgetIndex {
         &self,
         rule: usize,
         attributes: &RequestAttributes<'_>,
-    ) -> SmallVec<[&Arc<CompiledBudget>; 16]> {
-        let mut all: SmallVec<[_; 16]> =
+    ) -> SmallVec<&Arc<CompiledBudget>, 16> {
+        let mut all: SmallVec<_, 16> =
             self.unconditional.iter().chain(self.by_rule.get(&rule).into_iter().flatten()).collect();
         let first_by_value = all.len();
         for (dimension, index) in &self.by_value {

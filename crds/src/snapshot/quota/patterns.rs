@@ -8,7 +8,7 @@ use tollgate_ratelimit::selector;
 /// Maps wildcard patterns to items.
 #[derive(Clone, Debug)]
 pub(super) struct PatternIndex<T> {
-    exact: OrdMap<Box<str>, SmallVec<[T; 1]>>,
+    exact: OrdMap<Box<str>, SmallVec<T, 1>>,
     by_prefix: OrdMap<Box<str>, Vec<(Box<str>, T)>>,
     /// The length of each prefix that was ever added, in ascending order. Patterns are short, so there are few.
     prefix_lengths: Vec<usize>,

@@ -28,7 +28,7 @@ pub(super) fn debits_leased_bucket(quota_state: &QuotaState, entries: &[Adjustme
 /// The top-ups of each bucket in the current window.
 pub(super) fn in_current_window(context: BudgetContext<'_>) -> BTreeMap<&Key, TopUps> {
     let window = context.budget.window.span_at(context.now);
-    window.map(|window| context.quota_state.top_ups(context.budget_id, window.start)).unwrap_or_default()
+    window.map_or_default(|window| context.quota_state.top_ups(context.budget_id, window.start))
 }
 
 /// Builds the adjustment that takes back `amount` of one bucket's top-ups, or without an amount as much as possible. It

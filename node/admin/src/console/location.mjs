@@ -52,11 +52,13 @@ export const pageOf = (name) => Math.max(1, Math.floor(Number(chosen(`${name}_pa
 
 /**
  * The parameters that request the current page of the list `name` from the admin API.
- * @type {(name: string) => Query}
+ * @param {string} name
+ * @returns {Query}
  */
 export const pageQuery = (name) => {
   const after = chosen(`${name}_after`);
-  return after ? { limit: PAGE_ROWS, after } : { limit: PAGE_ROWS, page: pageOf(name) };
+  if (after) return { limit: PAGE_ROWS, after };
+  return { limit: PAGE_ROWS, page: pageOf(name) };
 };
 
 /**

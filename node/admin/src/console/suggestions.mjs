@@ -23,7 +23,10 @@ const SOURCES = {
 
 /** @typedef {keyof typeof SOURCES} NameKind */
 
-/** @type {(name: string) => name is NameKind} */
+/**
+ * @param {string} name
+ * @returns {name is NameKind}
+ */
 export const isNameKind = (name) => Object.hasOwn(SOURCES, name);
 
 /**

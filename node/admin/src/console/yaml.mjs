@@ -12,7 +12,10 @@ const scalar = (value) => {
   return isPlain ? value : JSON.stringify(value);
 };
 
-/** @type {(value: unknown) => value is object} */
+/**
+ * @param {unknown} value
+ * @returns {value is object}
+ */
 const isNested = (value) => typeof value === "object" && value !== null && Object.keys(value).length > 0;
 
 /** @type {(value: object) => string[]} */

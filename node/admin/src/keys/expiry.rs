@@ -1,7 +1,7 @@
 //! Reads when a key or a token expires, as people write it.
 
 use jiff::tz::TimeZone;
-use jiff::{RoundMode, Span, Timestamp, TimestampRound, Zoned};
+use jiff::{RoundMode, Span, Timestamp, TimestampRound, ZonedDateTime};
 
 /// Why a text is no expiry.
 #[derive(Debug, thiserror::Error)]
@@ -14,21 +14,21 @@ pub enum ExpiryError {
 
 /// Parses a future time: a duration from now, a date (midnight UTC) or a timestamp.
 pub fn parse_expiry(text: &str) -> Result<Timestamp, ExpiryError> {
-    parse_expiry_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
+    parse_expiry_at(text, &Timestamp::now().to_zoned_datetime(TimeZone::UTC))
 }
 
 /// Like `parse_expiry`, and also accepts the present, which ends a key at once.
 pub fn parse_grace_end(text: &str) -> Result<Timestamp, ExpiryError> {
-    parse_grace_end_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
+    parse_grace_end_at(text, &Timestamp::now().to_zoned_datetime(TimeZone::UTC))
 }
 
-fn parse_expiry_at(text: &str, now: &Zoned) -> Result<Timestamp, ExpiryError> {
+fn parse_expiry_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, ExpiryError> {
     let at = parse_grace_end_at(text, now)?;
     if at <= now.timestamp() { Err(ExpiryError::Past(at)) } else { Ok(at) }
 }
 
-fn parse_grace_end_at(text: &str, now: &Zoned) -> Result<Timestamp, ExpiryError> {
-    let day = || text.parse::<jiff::civil::Date>().ok()?.to_zoned(TimeZone::UTC).ok();
+fn parse_grace_end_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, ExpiryError> {
+    let day = || text.parse::<jiff::civil::Date>().ok()?.to_zoned_datetime(TimeZone::UTC).ok();
     let exact = || text.parse::<Timestamp>().ok();
     let span = || now.checked_add(text.parse::<Span>().ok()?).ok();
     let at = exact().or_else(|| Some(day()?.timestamp())).or_else(|| Some(span()?.timestamp()));
@@ -46,7 +46,7 @@ mod tests {
     #[test]
     fn a_grace_period_of_zero_has_always_ended() {
         for fraction in ["0", "499", "5", "999"] {
-            let now: Zoned = format!("2026-12-22T10:00:00.{fraction}+00:00[UTC]").parse().unwrap();
+            let now: ZonedDateTime = format!("2026-12-22T10:00:00.{fraction}+00:00[UTC]").parse().unwrap();
             assert_eq!(parse_grace_end_at("0s", &now).unwrap().to_string(), "2026-12-22T10:00:00Z");
             assert!(parse_grace_end_at("-1s", &now).is_err() && parse_expiry_at("0s", &now).is_err());
         }
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn expiry_accepts_durations_dates_and_timestamps() {
-        let now: Zoned = "2026-12-22T10:00:00+00:00[UTC]".parse().unwrap();
+        let now: ZonedDateTime = "2026-12-22T10:00:00+00:00[UTC]".parse().unwrap();
         #[rustfmt::skip]
         let rows = [
             ("24h",                  Ok("2026-12-23T10:00:00Z")),

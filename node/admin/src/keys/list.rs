@@ -141,7 +141,8 @@ fn recent_usage(admin: &Admin, scope: Option<Filter>) -> Result<RecentUsage, Led
         allow_partial: true,
         ..Query::default()
     };
-    let month = clock::now().to_zoned(TimeZone::UTC).first_of_month().and_then(|day| day.start_of_day());
+    let month =
+        clock::now().to_zoned_datetime(TimeZone::UTC).first_of_month().and_then(|day| day.start_of_day());
     let month_hour = month.ok().and_then(|start| u32::try_from(start.timestamp().as_second() / 3_600).ok());
     let found = query.run(archiver)?;
 

@@ -69,7 +69,7 @@ async fn write(requester: Requester<'_>, mut form: TeamForm, mut fields: Fields)
         let current = Current { resources, snapshot };
         let stored =
             snapshot.teams.get(team).and_then(|found| resources.get(&teams::key_of(&found.resource)));
-        let mut kept = stored.map(|stored| LiteLlmFields::of(stored)).unwrap_or_default();
+        let mut kept = stored.map_or_default(|stored| LiteLlmFields::of(stored));
         let mut written = Written::default();
         for (holder, mut limits, budget, duration) in [
             (LimitHolder::team(team), limits.clone(), &budget, kept.budget_duration.as_deref()),

@@ -111,7 +111,7 @@ impl<'a> View<'a> {
     pub(super) fn fields_of_user(&self, user: &str) -> LiteLlmFields {
         let stored =
             self.own_consumer(user).and_then(|own| self.config.view.resources.get(&consumer_key(&own.name)));
-        stored.map(|stored| LiteLlmFields::of(stored)).unwrap_or_default()
+        stored.map_or_default(|stored| LiteLlmFields::of(stored))
     }
 
     /// Whether a user has this `user_email`. Most users' manifests need not be parsed for that.
@@ -163,7 +163,7 @@ impl<'a> View<'a> {
     pub(super) fn fields_of_team(&self, team: &str) -> LiteLlmFields {
         let found = self.config.snapshot.teams.get(team);
         let stored = found.and_then(|found| self.config.view.resources.get(&teams::key_of(&found.resource)));
-        stored.map(|stored| LiteLlmFields::of(stored)).unwrap_or_default()
+        stored.map_or_default(|stored| LiteLlmFields::of(stored))
     }
 
     /// A user's entries in a team's `members_with_roles` and `team_memberships`.

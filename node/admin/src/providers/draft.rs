@@ -263,7 +263,7 @@ fn named_spec(provider: &Provider, url: Option<BaseUrl>) -> Value {
     let default = format!("{}{}", provider.default_url.unwrap_or_default(), provider.suffix);
     if path.is_empty() {
         // Use the default URL's path, such as `/v1` in `https://api.openai.com/v1`.
-        path = default.splitn(4, '/').nth(3).map(|path| format!("/{path}")).unwrap_or_default();
+        path = default.splitn(4, '/').nth(3).map_or_default(|path| format!("/{path}"));
     } else if !path.ends_with(provider.suffix) {
         path += provider.suffix;
     }

@@ -74,7 +74,7 @@ pub(super) fn describe_local(
 /// Names all nodes, but gives only the first reason, because they usually have the same one.
 fn describe_unconfirmed(region: &str, nodes: &[UnconfirmedNode], leases_end_ms: Option<u64>) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-    let reason = nodes.first().map(|node| format!("{}: {}", node.name, node.reason)).unwrap_or_default();
+    let reason = nodes.first().map_or_default(|node| format!("{}: {}", node.name, node.reason));
     let risk = match leases_end_ms {
         Some(end_ms) => format!(
             "A partitioned node may accept the key until {} for requests under a strict budget, and until it \

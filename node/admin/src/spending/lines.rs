@@ -108,7 +108,7 @@ fn csv_cell(row: &LedgerRow, column: &str) -> String {
         "cache_creation_input_tokens" => row.usage.cache_creation_input.to_string(),
         "reasoning_tokens" => row.usage.reasoning.to_string(),
         "cost_usd" => quoted(&row.cost_usd),
-        field => row.group.get(field).and_then(Value::as_str).map(quoted).unwrap_or_default(),
+        field => row.group.get(field).and_then(Value::as_str).map_or_default(quoted),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Parses the query parameters of `/v1/ledger`.
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use tollgate_ledger::query::{Field, Filter, Period, Query, time};
 use tollgate_ratelimit::quota_state::rows::Column;
 
@@ -156,7 +156,7 @@ fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
 }
 
 /// Parses a time into a ledger hour, the finest resolution. A relative time such as `2h` is rounded down.
-fn hour(name: &str, value: &str, now: &Zoned) -> Result<u32, RequestError> {
+fn hour(name: &str, value: &str, now: &ZonedDateTime) -> Result<u32, RequestError> {
     let at = params::parse_time(name, value, now)?;
     let is_full = |offset_s: i32| (at.as_second() + i64::from(offset_s)) % 3_600 == 0;
     // A full hour in UTC or in the query's time zone is accepted. Any other time of day is an error.

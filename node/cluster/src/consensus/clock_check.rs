@@ -45,7 +45,7 @@ struct PeerReading {
 /// This node's response to [`QUERY`].
 pub(crate) fn response() -> Bytes {
     let Reading { wall, cluster, is_verified } = clock::reading();
-    postcard::to_stdvec(&(wall, cluster, is_verified)).expect("writing to a Vec cannot fail").into()
+    postcard::to_vec(&(wall, cluster, is_verified)).expect("writing to a Vec cannot fail").into()
 }
 
 /// Compares clocks once. Waits only until one peer with a verified clock has responded.

@@ -47,7 +47,7 @@ pub(super) async fn keep_current(directory: PathBuf, raft: Raft<Types, StateMach
 
         if !contacts.is_empty() && contacts != stored {
             let directory = directory.clone();
-            let bytes = postcard::to_allocvec(&contacts).expect("postcard can serialize members");
+            let bytes = postcard::to_vec(&contacts).expect("postcard can serialize members");
             // A failed write is repeated in the next pass. Readiness reports a failing disk.
             if let Ok(Ok(())) = spawn_blocking(move || replace(&directory, &bytes)).await {
                 stored = contacts;

@@ -55,7 +55,7 @@ impl FileFormat {
         directory: &Directory,
         value: &T,
     ) -> Result<(), DirectoryError> {
-        let body = postcard::to_allocvec(value).expect("numbers, bytes and strings always serialize");
+        let body = postcard::to_vec(value).expect("numbers, bytes and strings always serialize");
         let mut content = self.magic.to_vec();
         content.extend(self.format.to_le_bytes());
         content.extend(self.checksum(self.format, &body).to_le_bytes());

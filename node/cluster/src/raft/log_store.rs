@@ -162,7 +162,7 @@ impl<C: RaftTypeConfig> RaftLogStorage<C> for LogStore<C> {
 }
 
 fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
+    postcard::to_vec(value).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
 }
 
 fn decode_entry<C: RaftTypeConfig>(record: &Record) -> io::Result<EntryOf<C>> {

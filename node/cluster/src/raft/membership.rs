@@ -23,13 +23,13 @@ pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum ChangeError {
     /// The leader or the membership has changed, or the previous change is still in progress.
     #[error("the membership was not changed: {0}")]
-    Superseded(ClientWriteError<Types>),
+    Superseded(Box<ClientWriteError<Types>>),
     /// The change did not commit within `COMMIT_TIMEOUT`. It may still commit later.
     #[error("the membership change did not commit within {COMMIT_TIMEOUT:?}")]
     TimedOut,
     /// Raft has stopped on this node.
     #[error("Raft has stopped: {0}")]
-    Stopped(Fatal<Types>),
+    Stopped(Box<Fatal<Types>>),
 }
 
 /// Returns the membership and the replication progress, or `None` if this node is not the leader.
@@ -44,7 +44,7 @@ pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Optio
     let committed = latest.log_id() == metrics.committed_membership_config.log_id();
     let location = |member: &Member| Location { region: member.region.clone(), zone: member.zone.clone() };
     let membership = Membership {
-        revision: latest.log_id().map(revision).unwrap_or_default(),
+        revision: latest.log_id().map_or_default(revision),
         phase: if committed { Phase::Committed } else { Phase::Proposed },
         voters: latest.get_joint_config().clone(),
         nodes: latest.nodes().map(|(node, member)| (*node, location(member))).collect(),
@@ -68,7 +68,11 @@ pub async fn apply_change<M: RaftStateMachine<Types>>(
         Step::Remove(node) => ChangeMembers::RemoveNodes([*node].into()),
         // Not a membership change, so no precondition: the target may refuse, and retrying is harmless.
         Step::TransferLeader(node) => {
-            return raft.trigger().transfer_leader(*node).await.map_err(ChangeError::Stopped);
+            return raft
+                .trigger()
+                .transfer_leader(*node)
+                .await
+                .map_err(|error| ChangeError::Stopped(Box::new(error)));
         }
     };
     let unchanged =
@@ -76,8 +80,8 @@ pub async fn apply_change<M: RaftStateMachine<Types>>(
     // `true` retains removed voters as learners.
     match timeout(COMMIT_TIMEOUT, raft.change_membership_if(members, true, [unchanged])).await {
         Ok(Ok(_done)) => Ok(()),
-        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::Superseded(error)),
-        Ok(Err(RaftError::Fatal(error))) => Err(ChangeError::Stopped(error)),
+        Ok(Err(RaftError::APIError(error))) => Err(ChangeError::Superseded(Box::new(error))),
+        Ok(Err(RaftError::Fatal(error))) => Err(ChangeError::Stopped(Box::new(error))),
         Err(_elapsed) => Err(ChangeError::TimedOut),
     }
 }

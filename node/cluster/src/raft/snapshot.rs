@@ -61,7 +61,7 @@ pub(crate) fn store(state: State, meta: SnapshotMetadata, snapshots: &SnapshotSt
 
 /// Writes and commits a snapshot, and opens it for reading. Raft's metadata is stored inside it, as its `position`.
 fn write(applied: &AppliedState, snapshots: &SnapshotStore) -> io::Result<(SnapshotMetadata, SnapshotFile)> {
-    let position = postcard::to_stdvec(&applied.meta).map_err(io::Error::other)?;
+    let position = postcard::to_vec(&applied.meta).map_err(io::Error::other)?;
     let writer = applied.state.write(position, snapshots.begin()?).map_err(io::Error::other)?;
     let snapshot_position = position_of(&applied.meta);
     snapshots.commit(writer.finish()?, snapshot_position)?;

@@ -122,7 +122,7 @@ impl Groups {
     pub(crate) async fn run(this: Weak<Self>) {
         // The groups to run, including forming and closing ones. Groups from an earlier run of this node are included,
         // so that their usage is recovered if they have ended since.
-        let mut to_run = this.upgrade().map(|this| stored_groups(&this.setup.data)).unwrap_or_default();
+        let mut to_run = this.upgrade().map_or_default(|this| stored_groups(&this.setup.data));
         // When each group's start was last attempted.
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
         let mut recoveries = JoinSet::new();

@@ -194,7 +194,7 @@ impl FailOpen {
 
         let draft = self.path.with_extension("new");
         let mut file = fs::File::create(&draft)?;
-        file.write_all(&postcard::to_stdvec(&stored).map_err(io::Error::other)?)?;
+        file.write_all(&postcard::to_vec(&stored).map_err(io::Error::other)?)?;
         file.sync_all()?;
         fs::rename(&draft, &self.path)?;
         // A power cut can undo the rename until the directory is synced.
@@ -247,7 +247,7 @@ impl Node {
         let fail_open = Arc::clone(&self.fail_open);
         let peer_query = self.peer_query.clone();
         async move {
-            let query = [QUERY_PREFIX, &postcard::to_stdvec(&order).map_err(io::Error::other)?].concat();
+            let query = [QUERY_PREFIX, &postcard::to_vec(&order).map_err(io::Error::other)?].concat();
             let mut receipt =
                 FailOpenReceipt { reached: vec![fail_open.node.clone()], unreached: Vec::new() };
             tokio::task::spawn_blocking(move || fail_open.accept(&order))

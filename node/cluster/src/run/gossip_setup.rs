@@ -72,9 +72,8 @@ fn resolve(advertise: &str) -> Result<SocketAddr, StartError> {
 /// Returns the active gossip keys from the replicated state; the newest one is used for sending. If none is stored,
 /// uses the initial key derived from the cluster secret.
 fn gossip_keys(replica: &Replica, cluster_keys: &keyring::Keyring) -> Keyring {
-    let encrypted = replica.with_state(|state| {
-        state.cluster().map(|cluster| cluster.secrets.gossip_keys.clone()).unwrap_or_default()
-    });
+    let encrypted = replica
+        .with_state(|state| state.cluster().map_or_default(|cluster| cluster.secrets.gossip_keys.clone()));
     let cluster = cluster_keys.cluster();
     let secret = cluster_keys.secret();
     let mut keys: Vec<Key> = Vec::new();

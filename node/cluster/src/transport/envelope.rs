@@ -65,9 +65,9 @@ impl CallHeader {
 
 /// Encodes a message.
 pub(crate) fn pack<T: Serialize>(message: &T) -> Bytes {
-    postcard::to_extend(message, vec![BODY_VERSION])
-        .expect("postcard can serialize every message type")
-        .into()
+    let mut body = vec![BODY_VERSION];
+    postcard::to_extend(message, &mut body).expect("postcard can serialize every message type");
+    body.into()
 }
 
 /// Decodes a message.

@@ -65,7 +65,7 @@ impl PeerService {
             .max_decoding_message_size(method.max_request_bytes())
             .max_encoding_message_size(MAX_RESPONSE_BYTES);
         let peer = request.extensions().get::<PeerInfo>();
-        let connection = peer.map(|peer| peer.progress.clone()).unwrap_or_default();
+        let connection = peer.map_or_default(|peer| peer.progress.clone());
         // This connection carries log entries, so its progress also extends the calls that wait for replication.
         if method == Method::Append {
             connection.include_in(&self.handlers.replication);

@@ -177,6 +177,7 @@ fn client_config(credentials: &Credentials, roots: Arc<RootCertStore>) -> Result
     Ok(config)
 }
 
+#[expect(deprecated, reason = "the provider with post-quantum algorithms, aws-lc-rs, is a large C build")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

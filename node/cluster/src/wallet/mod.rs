@@ -226,7 +226,7 @@ impl NodeWallet {
             .iter()
             .zip(amounts)
             .map(|(local_bucket, amount)| Portion { local_bucket, amount: *amount });
-        let portions: SmallVec<[Portion<'_>; INLINE_BUDGETS]> = portions.collect();
+        let portions: SmallVec<Portion<'_>, INLINE_BUDGETS> = portions.collect();
         let max_wait_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
 
         let reserved = shared.reserve(&portions, max_wait_ms).await;

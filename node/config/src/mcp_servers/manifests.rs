@@ -110,7 +110,7 @@ fn convert(Server { name, transport, include_tools, exclude_tools, .. }: &Server
             if *is_sse {
                 annotations.insert(MCP_TRANSPORT_ANNOTATION, "sse".to_owned());
             }
-            let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+            let query = url.query().map_or_default(|query| format!("?{query}"));
             reference["path"] = format!("{}{query}", url.path()).into();
 
             let mut headers = headers.clone();

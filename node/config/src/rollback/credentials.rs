@@ -168,7 +168,7 @@ impl<'a> LiveCredentials<'a> {
     /// restored, so the Consumer would otherwise be left without any.
     fn keep_successors(&self, key: &ResourceKey, old_spec: &Value, manifest: &mut ConsumerManifest) {
         let Some(current) = active(self.resources, key) else { return };
-        let created = ConsumerManifest::read(current).map(|current| current.created).unwrap_or_default();
+        let created = ConsumerManifest::read(current).map_or_default(|current| current.created);
         let old_keys: BTreeSet<String> = api_keys(old_spec).map(|one| key_identity(key, one)).collect();
         for one in api_keys(&current.to_json()["spec"]) {
             let name = one["name"].as_str().unwrap_or_default();

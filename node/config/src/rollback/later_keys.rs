@@ -116,7 +116,7 @@ impl Undone<'_> {
     fn identities_in(&self, version: Option<&Resource>) -> BTreeSet<String> {
         let entry = version.and_then(|version| self.history.open(self.key, version));
         let loaded = entry.and_then(|entry| entry.active().load().0);
-        loaded.map(|loaded| self.identities(&loaded)).unwrap_or_default()
+        loaded.map_or_default(|loaded| self.identities(&loaded))
     }
 
     fn identities(&self, consumer: &Loaded) -> BTreeSet<String> {

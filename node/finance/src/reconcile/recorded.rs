@@ -238,7 +238,7 @@ impl Metered {
 
 /// The price of each token type, without tiers. All are 0 if there is no price.
 pub(super) fn base_prices(price: Option<&Price>) -> PerType<PerMillion> {
-    let rates = price.map(|price| price.prices.rates).unwrap_or_default();
+    let rates = price.map_or_default(|price| price.prices.rates);
     [
         rates.input,
         rates.cached_input.unwrap_or(rates.input),

@@ -172,7 +172,7 @@ impl Kept {
     /// One page of a transfer. It is empty if the transfer has ended.
     pub(crate) fn page(&self, transfer: u64, offset: usize) -> Vec<u8> {
         let halves = self.transfers().get(&transfer).cloned();
-        halves.map(|halves| wire::page(&halves, offset)).unwrap_or_default()
+        halves.map_or_default(|halves| wire::page(&halves, offset))
     }
 
     /// Fetches and stores a transfer of the node `from`. Returns whether all entries were stored.

@@ -2,7 +2,7 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 
 const HOUR_S: u64 = 3_600;
 
@@ -40,7 +40,7 @@ impl Period {
             Self::Day => (day, day),
             Self::Month => (day.first_of_month(), day.last_of_month()),
         };
-        let begin = |day: Date| day.to_zoned(zone.clone()).map(|at| hour_from(at.timestamp()));
+        let begin = |day: Date| day.to_zoned_datetime(zone.clone()).map(|at| hour_from(at.timestamp()));
         (begin(first).unwrap_or(0), last.tomorrow().and_then(begin).unwrap_or(u32::MAX))
     }
 }
@@ -52,10 +52,10 @@ pub fn zone(name: &str) -> Result<TimeZone, UnknownZone> {
 }
 
 /// The start of `hour` in `zone`.
-pub fn local(hour: u32, zone: &TimeZone) -> Zoned {
+pub fn local(hour: u32, zone: &TimeZone) -> ZonedDateTime {
     Timestamp::from_second(i64::from(hour) * HOUR_S.cast_signed())
         .unwrap_or(Timestamp::MAX)
-        .to_zoned(zone.clone())
+        .to_zoned_datetime(zone.clone())
 }
 
 /// The first hour that starts at or after `at`.
@@ -65,7 +65,7 @@ pub fn hour_from(at: Timestamp) -> u32 {
 
 /// Parses a month, day or time, such as `2026-11`, `today`, `yesterday 14:00` or `7d` (7 days ago). Uses the time zone
 /// of `now` unless the text has an offset.
-pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, InvalidTime> {
+pub fn parse_time(text: &str, now: &ZonedDateTime) -> Result<Timestamp, InvalidTime> {
     let yesterday = now.date().yesterday().unwrap_or(now.date());
     let dated =
         text.trim().replace("yesterday", &yesterday.to_string()).replace("today", &now.date().to_string());
@@ -75,7 +75,7 @@ pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, InvalidTime> {
             if dated.contains(':') { format!("{}T{dated}", now.date()) } else { format!("{dated}-01") };
         let forms = [&dated, &completed];
         let at = forms.iter().find_map(|form| form.parse::<DateTime>().ok())?;
-        at.to_zoned(now.time_zone().clone()).ok()
+        at.to_zoned_datetime(now.time_zone().clone()).ok()
     };
     let ago = || now.checked_sub(dated.parse::<Span>().ok()?.abs()).ok();
     let at = dated.parse::<Timestamp>().ok().or_else(|| civil().or_else(ago).map(|at| at.timestamp()));
@@ -88,7 +88,10 @@ mod tests {
 
     #[test]
     fn absolute_and_relative_times_are_parsed() {
-        let now = "2026-12-18T10:20Z".parse::<Timestamp>().unwrap().to_zoned(zone("europe/berlin").unwrap());
+        let now = "2026-12-18T10:20Z"
+            .parse::<Timestamp>()
+            .unwrap()
+            .to_zoned_datetime(zone("europe/berlin").unwrap());
         for (text, want) in [
             ("2026-07", "2026-06-30T22:00Z"),
             ("2026-12-17 14:00", "2026-12-17T13:00Z"),

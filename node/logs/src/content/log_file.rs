@@ -194,7 +194,7 @@ impl LogFile {
     fn file_name(&self, part: &str) -> String {
         let required = if self.is_required { "r" } else { "" };
         let exported = if self.is_exported { "e" } else { "" };
-        let origin = self.origin.as_ref().map(Origin::suffix).unwrap_or_default();
+        let origin = self.origin.as_ref().map_or_default(Origin::suffix);
         format!("{}-{}-{required}{exported}{origin}.{part}", self.start_ms, self.retention_ms)
     }
 }

@@ -150,8 +150,7 @@ impl Request<'_> {
 
         // The length is filled in once it is known.
         rows.extend([0; size_of::<u32>()]);
-        *rows =
-            postcard::to_extend(&(status.as_str(), self), std::mem::take(rows)).expect("a row is plain data");
+        postcard::to_extend(&(status.as_str(), self), rows).expect("a row is plain data");
         let (length, row) = rows[start..].split_at_mut(size_of::<u32>());
         length.copy_from_slice(&u32::try_from(row.len()).expect("texts are truncated").to_le_bytes());
     }

@@ -245,7 +245,7 @@ impl SealedFile {
             let ids = read(&self.file, self.footer.ids)?;
             let wanted = hash(id);
             let (hashes, _) = ids.as_chunks::<4>();
-            for (is_candidate, pair) in candidates.iter_mut().zip(hashes.chunks_exact(2)) {
+            for (is_candidate, pair) in candidates.iter_mut().zip(hashes.as_chunks::<2>().0) {
                 *is_candidate = pair.contains(&wanted);
             }
         }
@@ -322,7 +322,7 @@ fn decompress(file: &File, section: Section) -> io::Result<Vec<u8>> {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("an index is plain data")
+    postcard::to_vec(value).expect("an index is plain data")
 }
 
 fn hash(id: &str) -> [u8; 4] {

@@ -171,7 +171,7 @@ async fn run(broker: Broker, spec: Box<Spec>, action: Action, mut events: mpsc::
 /// Opens the connection, and sends the server's description of itself.
 async fn describe(broker: &Broker, spec: &Spec, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
     let connection = broker.state.pool.pool_entry(spec)?.connect(broker, spec).await?;
-    let info = connection.negotiated.get().map(|handshake| handshake.info.clone()).unwrap_or_default();
+    let info = connection.negotiated.get().map_or_default(|handshake| handshake.info.clone());
     for event in [Event::Ready(broker.node_id()), Event::Info(info)] {
         let _client_may_be_gone = events.send(event).await;
     }

@@ -105,7 +105,7 @@ impl Process {
         // The gateway has not closed the connection, so the server has failed.
         if connection.closed.borrow().is_none() {
             let status = timeout(LAST_OUTPUT, self.child.wait()).await.ok().and_then(Result::ok);
-            let status = status.map(|status| format!(" ({status})")).unwrap_or_default();
+            let status = status.map_or_default(|status| format!(" ({status})"));
             let reason =
                 problem.unwrap_or_else(|| format!("the MCP server exited before responding{status}"));
             tracing::warn!(server = %self.name, reason, "stdio MCP server ended");

@@ -174,7 +174,7 @@ fn stream_call(frames: &mut Frames, index: usize, call: &ToolCall, chunk_tokens:
 }
 
 fn push_delta(frames: &mut Frames, name: &str, index: Option<usize>, message: &str, token_count: TokenCount) {
-    let index = index.map(|index| format!(r#""index":{index},"#)).unwrap_or_default();
+    let index = index.map_or_default(|index| format!(r#""index":{index},"#));
     let json = format!(r#"{{"type":"{name}",{index}"delta":{{"message":{message}}}}}"#);
     frames.event(name, &json, token_count);
 }

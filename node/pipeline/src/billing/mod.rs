@@ -454,7 +454,7 @@ impl Admission {
         };
         if account.buckets.iter().any(is_request_limit) {
             // Each request limit is charged 1, and every other budget 0.
-            let actual: SmallVec<[Amount; 8]> =
+            let actual: SmallVec<Amount, 8> =
                 account.buckets.iter().map(|bucket| Amount::from(is_request_limit(bucket))).collect();
             reservation.settle(&actual, Arc::clone(&account.key), Row::default());
         }

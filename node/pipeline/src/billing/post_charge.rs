@@ -21,7 +21,7 @@ use crate::pools::Permit;
 use crate::quota::{self, Account};
 
 /// The amount charged to each budget.
-pub(crate) type Charges = SmallVec<[Amount; 8]>;
+pub(crate) type Charges = SmallVec<Amount, 8>;
 
 /// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
 const MAX_ATTEMPTS: u32 = 8;
@@ -62,7 +62,7 @@ pub(crate) fn settle(
     }
 
     // For each limit that reserved only one unit: its index, and the usage beyond that reservation.
-    let mut shortfall: SmallVec<[(usize, Amount); 2]> = SmallVec::new();
+    let mut shortfall: SmallVec<(usize, Amount), 2> = SmallVec::new();
     for (index, bucket) in account.buckets.iter().enumerate() {
         let extra = actual[index].saturating_sub(reservation.amount(index));
         if bucket.budget.reservation_mode == ReservationMode::OneUnit && extra > 0 {
@@ -111,7 +111,7 @@ async fn reserve_available(
         if step == 0 {
             return;
         }
-        let mut extra: Charges = SmallVec::from_elem(0, account.buckets.len());
+        let mut extra: Charges = std::iter::repeat_n(0, account.buckets.len()).collect();
         extra[index] = step;
         // The last argument is the usage and cost that the journal records with the extension, here none.
         if poll_fn(|cx| reservation.poll_extend(cx, &extra, (Usage::default(), 0))).await.is_ok() {

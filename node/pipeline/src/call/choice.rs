@@ -15,7 +15,7 @@ use crate::state::gateway::Gateway;
 const INLINE_CANDIDATES: usize = 8;
 
 /// One flag per candidate of a rule: whether it was already tried or is excluded.
-pub(crate) type Tried = SmallVec<[bool; INLINE_CANDIDATES]>;
+pub(crate) type Tried = SmallVec<bool, INLINE_CANDIDATES>;
 
 /// Picks an untried candidate that the caller may use, by priority, health, distance and weight. Returns `None` if none
 /// is left.
@@ -63,7 +63,7 @@ fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Read
     let targets = plan.rule.candidates.iter().zip(tried).enumerate().map(|(index, (candidate, tried))| {
         let target = Target {
             priority: candidate.priority,
-            distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default() as u8,
+            distance: plan.config.upstream(candidate).map_or_default(Upstream::distance) as u8,
             weight: if plan.may_choose(candidate) { candidate.weight } else { 0 },
             readiness: if *tried { Readiness::default() } else { readiness(candidate) },
             tried: *tried,
@@ -71,7 +71,7 @@ fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Read
         };
         plan.affinity.apply(index, candidate, target)
     });
-    let targets: SmallVec<[Target; INLINE_CANDIDATES]> = targets.collect();
+    let targets: SmallVec<Target, INLINE_CANDIDATES> = targets.collect();
     picker::pick(&targets, rand::random())
 }
 

@@ -47,7 +47,7 @@ impl State {
             end_user,
             key,
             model: call.model.name().to_owned(),
-            endpoint: endpoint.map(Endpoint::path).unwrap_or_default().to_owned(),
+            endpoint: endpoint.map_or_default(Endpoint::path).to_owned(),
             ..Header::default()
         };
         let residency = content::residency(gateway, &plan.config.snapshot, &plan.caller);

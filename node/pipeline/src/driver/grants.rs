@@ -210,8 +210,7 @@ pub(crate) fn rules_with(
     host: &str,
     is_suitable: impl Fn(&Candidate) -> bool,
 ) -> Vec<Arc<Rule>> {
-    let mut rules =
-        listener.map(|id| config.snapshot.routes.rules_of_host(id, host, None)).unwrap_or_default();
+    let mut rules = listener.map_or_default(|id| config.snapshot.routes.rules_of_host(id, host, None));
     rules.retain(|rule| rule.candidates.iter().any(&is_suitable));
     rules
 }

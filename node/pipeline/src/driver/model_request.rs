@@ -176,7 +176,7 @@ impl<'a> ModelRequest<'a> {
         let scope = attempt.plan.objects.as_deref().map(|(scope, _)| scope);
         let learned = upstream.capabilities.rejected_state.of(attempt.request_kind());
         Unusable {
-            foreign: scope.map(|scope| scope.foreign_reasoning(attempt.candidate())).unwrap_or_default(),
+            foreign: scope.map_or_default(|scope| scope.foreign_reasoning(attempt.candidate())),
             rejected: learned.into_iter().chain(self.rejected_state.iter().copied()).collect(),
             lacks_compaction: false,
         }

@@ -114,16 +114,12 @@ impl Job {
         request: &RequestContext,
     ) -> Self {
         let task = Task {
-            owner: owner.map(Owner::to_hex).unwrap_or_default(),
+            owner: owner.map_or_default(Owner::to_hex),
             id: None,
             kind,
             endpoint: endpoint.path().to_owned(),
-            route: request.rule.as_ref().map(|rule| rule.route.to_string()).unwrap_or_default(),
-            consumer: request
-                .consumer
-                .as_ref()
-                .map(|consumer| consumer.name().to_owned())
-                .unwrap_or_default(),
+            route: request.rule.as_ref().map_or_default(|rule| rule.route.to_string()),
+            consumer: request.consumer.as_ref().map_or_default(|consumer| consumer.name().to_owned()),
             api_key: request.api_key.as_deref().map(str::to_owned),
             charges: cost.charges(),
             queued_ms: None,

@@ -17,7 +17,7 @@ const INLINE_BUDGETS: usize = 8;
 pub(super) struct Scarcest {
     until: NodeTime,
     /// Indices into `RequestBuckets`.
-    indices: SmallVec<[usize; 2]>,
+    indices: SmallVec<usize, 2>,
 }
 
 /// Returns, for each unit, the index and balance of the enforced budget that is closest to exhaustion. The lowest
@@ -25,7 +25,7 @@ pub(super) struct Scarcest {
 pub(crate) fn reported_budgets(
     member: &Member,
     buckets: &RequestBuckets,
-) -> SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> {
+) -> SmallVec<(usize, BudgetStatus), INLINE_BUDGETS> {
     let now = member.wallet.now();
     let mut scarcest = buckets.scarcest.lock();
     if let Some(Scarcest { indices, .. }) = scarcest.as_ref().filter(|cached| now < cached.until) {
@@ -39,7 +39,7 @@ pub(crate) fn reported_budgets(
         bucket.budget.budget.enforcement != Enforcement::Shadow
             && bucket.budget.reservation_mode != ReservationMode::Concurrency
     });
-    let mut all: SmallVec<[(usize, BudgetStatus); INLINE_BUDGETS]> =
+    let mut all: SmallVec<(usize, BudgetStatus), INLINE_BUDGETS> =
         enforced.map(|(index, bucket)| (index, buckets.budget_status(member, bucket))).collect();
     let budget = |index: usize| &buckets[index].budget.budget;
     let ttl_ms = all.iter().map(|(index, balance)| balance.remaining().ttl_ms(budget(*index))).min();

@@ -12,7 +12,7 @@ use tollgate_ratelimit::window::Refill;
 use super::request_buckets::{RequestBucket, RequestBuckets};
 
 /// The indexes of a request's buckets that have a home, with that home.
-pub(crate) type BucketHomes = SmallVec<[(usize, Home); 1]>;
+pub(crate) type BucketHomes = SmallVec<(usize, Home), 1>;
 
 /// Adds a request to this node's demand for its small limits.
 pub(crate) fn record_demand(member: &Member, buckets: &RequestBuckets) {

@@ -126,7 +126,7 @@ impl BudgetState {
 
     /// Names the team that shares the bucket, as the end of a clause. Empty if no team does.
     pub(crate) fn for_team(&self) -> String {
-        self.team.as_ref().map(|team| format!(" for team {team}")).unwrap_or_default()
+        self.team.as_ref().map_or_default(|team| format!(" for team {team}"))
     }
 
     /// The status of a refusal that the client should not retry.

@@ -101,7 +101,7 @@ fn body(gateway: &Gateway, backend: &ResourceName, summary: &Summary, since_ms: 
     let state = summary.state.name();
     let reason = summary.reason.map(Reason::text);
     let place = if region.is_empty() { String::new() } else { format!(" in region {region}") };
-    let cause = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+    let cause = reason.map_or_default(|reason| format!(": {reason}"));
     let backend_hash = tollgate_routing::stable_hash(backend.to_string().bytes());
     json!({
         "id": format!("health-{}-{backend_hash:08x}-{since_ms}", node.id()),

@@ -101,7 +101,7 @@ impl Region {
 fn encode(mut reports: Vec<Report>) -> String {
     reports.sort_by_key(|report| (Reverse(report.finding.urgency()), report.address, report.model));
     let mut bytes = Vec::new();
-    for encoded in reports.iter().filter_map(|report| postcard::to_allocvec(report).ok()) {
+    for encoded in reports.iter().filter_map(|report| postcard::to_vec(report).ok()) {
         // Base64 takes four characters for three bytes.
         if bytes.len() + encoded.len() > MAX_FINDINGS_BYTES / 4 * 3 {
             break;

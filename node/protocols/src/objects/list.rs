@@ -56,7 +56,7 @@ pub(super) async fn serve(
     grants: Vec<Authorized>,
     context: &mut RequestContext,
 ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
-    let pairs = grants.first().map(endpoint::query_of).unwrap_or_default();
+    let pairs = grants.first().map_or_default(endpoint::query_of);
     let query = Query::read(pairs, max_limit).map_err(Refusal::Malformed)?;
     // These lists depend on the owners of batches, which another node may have just recorded.
     if route.collection == "batches" || (route.collection, route.dialect) == ("files", Dialect::OpenAi) {

@@ -67,7 +67,7 @@ impl WorkerStatus {
 impl Monitor {
     pub(super) fn status(&self) -> WorkerStatus {
         let lags = self.lags();
-        let pending = lags.pending_since.map(|since| since.elapsed()).unwrap_or_default();
+        let pending = lags.pending_since.map_or_default(|since| since.elapsed());
         let lag = pending.max(lags.this_period).max(lags.last_period);
         WorkerStatus { lag, silent_for: self.silent_for() }
     }

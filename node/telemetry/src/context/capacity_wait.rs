@@ -28,7 +28,7 @@ impl CapacityWait {
     /// Describes the wait for an incident. The caller can read its incidents, so the owner in `behind` is left out.
     pub(crate) fn describe(&self) -> String {
         let Self { capacity, class, priority, limit, behind, .. } = self;
-        let behind = behind.as_ref().map(|(class, _)| format!(", behind class {class}")).unwrap_or_default();
+        let behind = behind.as_ref().map_or_default(|(class, _)| format!(", behind class {class}"));
         let seconds = self.duration().as_secs_f64();
         format!(
             "waited {seconds:.1} s for Capacity {capacity} ({limit}) in class {class} with priority {priority}{behind}"

@@ -335,7 +335,7 @@ async fn nodes_that_boot_a_day_ahead_do_not_start_the_next_window() {
     let Some(faketime) = faketime() else {
         return skip("a clock must be set ahead", "libfaketime");
     };
-    let hour = (jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour() + 12) % 24;
+    let hour = (jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).hour() + 12) % 24;
     let window = format!("window: {{every: day, hour: {hour}}}");
     let (_mock_provider, mut cluster) = start_with(&["eu", "us", "us", "us"], &window).await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;

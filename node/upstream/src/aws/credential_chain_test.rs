@@ -53,7 +53,7 @@ fn request(stream: &mut TcpStream, header: &str) -> String {
                 let found = head
                     .lines()
                     .find_map(|line| line.split_once(": ").filter(|(own, _)| own.eq_ignore_ascii_case(name)));
-                found.map(|(_, value)| value.to_owned()).unwrap_or_default()
+                found.map_or_default(|(_, value)| value.to_owned())
             };
             if read == 0 || body.len() >= value("content-length").parse().unwrap_or(0) {
                 return format!("{} [{}] {body}", head.lines().next().unwrap(), value(header));

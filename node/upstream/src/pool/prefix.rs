@@ -23,14 +23,14 @@ const MAX_SERVERS: usize = 4;
 const PROMPT_KEYS: [&[u8]; 3] = [b"\"messages\"", b"\"prompt\"", b"\"input\""];
 
 /// The hashes of a prompt's prefixes, shortest first.
-pub(super) type PrefixHashes = SmallVec<[u64; 16]>;
+pub(super) type PrefixHashes = SmallVec<u64, 16>;
 
 /// Maps prefix hashes to the endpoints that recently received them.
 #[derive(Default)]
 pub(super) struct PrefixIndex {
     hasher: DefaultHashBuilder,
-    young: HashMap<u64, SmallVec<[u32; MAX_SERVERS]>>,
-    old: HashMap<u64, SmallVec<[u32; MAX_SERVERS]>>,
+    young: HashMap<u64, SmallVec<u32, MAX_SERVERS>>,
+    old: HashMap<u64, SmallVec<u32, MAX_SERVERS>>,
 }
 
 impl PrefixIndex {

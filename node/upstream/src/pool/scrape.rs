@@ -55,7 +55,7 @@ impl Scraper {
             let mut last_count = pool.requests.load(Ordering::Relaxed);
             let mut last_request_at = None::<Instant>;
             // Each node starts counting at a random number, so that the nodes' turns are spread out.
-            for round in u64::from(rand::random::<u16>()).. {
+            for round in u64::from(rand::random::<u16>())..u64::MAX {
                 tick.tick().await;
                 let count = pool.requests.load(Ordering::Relaxed);
                 if count != last_count {

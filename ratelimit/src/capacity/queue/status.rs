@@ -122,7 +122,7 @@ impl Queue {
     /// The limit whose pause lasts longest, or any limit if none is paused.
     pub fn most_paused(&self) -> LimitId {
         let longest = self.throttles.pauses(self.now).into_iter().max_by_key(|(_, pause_ms)| *pause_ms);
-        longest.map(|(limit, _)| limit).unwrap_or_default()
+        longest.map_or_default(|(limit, _)| limit)
     }
 
     /// Whether the queue has learned a limit from the provider's responses. Dropping the queue would lose it.

@@ -47,7 +47,7 @@ pub struct WaitResult {
 #[derive(Debug)]
 pub(super) struct Waiter {
     /// What the request needs from each local bucket.
-    portions: SmallVec<[(Arc<LocalBucket>, Amount); 4]>,
+    portions: SmallVec<(Arc<LocalBucket>, Amount), 4>,
     enqueued_at: NodeTime,
     deadline: NodeTime,
 }
@@ -61,7 +61,7 @@ impl Waiter {
         ticket: u64,
         now: NodeTime,
     ) -> Result<WalletReservation, Refused> {
-        let portions: SmallVec<[Portion<'_>; 4]> = self
+        let portions: SmallVec<Portion<'_>, 4> = self
             .portions
             .iter()
             .map(|(local_bucket, amount)| Portion { local_bucket, amount: *amount })
@@ -312,7 +312,7 @@ impl Reporter {
 
 /// The indexes of all portions that are short, so that their leases are requested together. `refused_portion` is always
 /// included, even if another thread has released enough for it since.
-fn short_portions(portions: &[Portion<'_>], refused_portion: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
+fn short_portions(portions: &[Portion<'_>], refused_portion: usize, now: NodeTime) -> SmallVec<usize, 4> {
     let lacks = |portion: &Portion<'_>| portion.local_bucket.avail(now) < portion.amount.max(1);
     (0..portions.len()).filter(|at| *at == refused_portion || lacks(&portions[*at])).collect()
 }

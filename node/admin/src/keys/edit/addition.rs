@@ -71,7 +71,7 @@ impl Editor<'_> {
             }
         }
         if !self.is_admin() && user.is_none() {
-            manifest.annotate(MANAGED_BY_TEAM, team.as_deref().map(person::label).unwrap_or_default());
+            manifest.annotate(MANAGED_BY_TEAM, team.as_deref().map_or_default(person::label));
         }
         if edit.consumer_ends_with_keys {
             manifest.annotate(ENDS_WITH_KEYS, "true".to_owned());

@@ -31,7 +31,7 @@ const ENTRY: u8 = b'e';
 /// The first byte of a meta key's key.
 const META_KEY: u8 = b's';
 /// The key of the anchor.
-pub(super) const ANCHOR: [u8; 1] = [b'a'];
+pub(super) const ANCHOR: [u8; 1] = *b"a";
 
 /// Describes a corrupt value. The caller adds the path.
 pub(super) type Corruption = String;

@@ -153,7 +153,7 @@ fn sources(offer: &Offer, (local_id, region): (u64, &str), nearby: &[u64]) -> Ve
         .sample(&mut rand::rng(), MAX_LOCAL_SOURCES);
     let target = |node| {
         // If the snapshot does not list the node, the transport uses the address from gossip.
-        let address = members.get_node(&node).map(|member| member.address.clone()).unwrap_or_default();
+        let address = members.get_node(&node).map_or_default(|member| member.address.clone());
         Target { node, address, lane: Lane::Snapshot }
     };
     local_sources.into_iter().chain([leader]).map(target).collect()

@@ -131,7 +131,7 @@ impl Homes {
         let address = global.with_state(|state| Some(state.nodes().node(node)?.member.address.clone()))?;
         let target = Target { node, address, lane: Lane::Control };
         let within = request.max_wait + 2 * peers.round_trips().farthest() + CALL_MARGIN;
-        let message = postcard::to_stdvec(request).ok()?;
+        let message = postcard::to_vec(request).ok()?;
         let response = peers.call(&target, Method::Count, message.into(), within).await;
         let response =
             response.inspect_err(|error| tracing::debug!("cannot ask node {node} to count: {error}"));

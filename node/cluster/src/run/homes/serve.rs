@@ -55,7 +55,7 @@ impl CountService {
             let request = postcard::from_bytes(&message).map_err(Refusal::failed)?;
             let response = service.count(request).await?;
             metrics::counter!(metric_names::COUNTED).increment(u64::from(response == CountResponse::Counted));
-            postcard::to_stdvec(&response).map(Bytes::from).map_err(Refusal::failed)
+            postcard::to_vec(&response).map(Bytes::from).map_err(Refusal::failed)
         });
         service
     }

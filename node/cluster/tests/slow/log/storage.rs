@@ -128,7 +128,7 @@ async fn replication_messages_respect_the_size_limit() {
 async fn undecodable_entry_error_names_the_index() {
     let disk = MemoryDisk::default();
     let bodies = [
-        (postcard::to_stdvec(&entry(8)).unwrap(), "expected entry 1, found entry 8"),
+        (postcard::to_vec(&entry(8)).unwrap(), "expected entry 1, found entry 8"),
         (vec![0xff; 3], "entry 1: "),
         (Vec::new(), "entry 1: "),
     ];

@@ -99,7 +99,7 @@ impl RealtimeTurn {
 
     /// Records that the response is cancelled because it has reached its reservation.
     pub fn record_truncation(&mut self) {
-        let exhausted = self.settlement.admission().map(Admission::exhausted_budget).unwrap_or_default();
+        let exhausted = self.settlement.admission().map_or_default(Admission::exhausted_budget);
         self.settlement.context().record_truncation(exhausted);
     }
 

@@ -27,7 +27,7 @@ impl LearnedPrice {
                 let decayed = old - old.saturating_sub(seen) / DECAY_DIVISOR;
                 Some(seen.max(decayed))
             };
-            let _always_ok = known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            let _always_ok = known.try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         }
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct Affinity {
 pub(crate) struct Pinned {
     pub(crate) pin: Pin,
     /// The indexes of the candidates that have the account's backend.
-    pub(crate) candidates: SmallVec<[usize; 2]>,
+    pub(crate) candidates: SmallVec<usize, 2>,
 }
 
 impl Affinity {
@@ -44,7 +44,7 @@ impl Affinity {
         // The session is hashed with the backend's name and the candidate's model override, if any. The requested model
         // is left empty, so the result depends only on the candidate.
         let model = candidate.model("");
-        let name = name.namespace.bytes().chain([b'/']).chain(name.name.bytes()).chain(model.bytes());
+        let name = name.namespace.bytes().chain(*b"/").chain(name.name.bytes()).chain(model.bytes());
         // The draw replaces the random choice among equal candidates, so a session always gets the same one.
         let session_draw = self.session.map(|session| picker::session_draw(session, name));
         let readiness = if self.ignores_health { Readiness::Ready } else { state.readiness };

@@ -25,7 +25,7 @@
 
 use std::ops::RangeInclusive;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tollgate_ratelimit::response::{DeliveryMode, has_headroom};
 use tollgate_ratelimit::unit::Amount;
 
@@ -53,9 +53,9 @@ const MIN_SAFE_LENGTH: u64 = 8_192;
 const UNIFORM_SAFETY_FACTOR: u64 = 2;
 
 /// One amount for each budget that covers the request.
-pub(super) type Amounts = SmallVec<[Amount; 8]>;
+pub(super) type Amounts = SmallVec<Amount, 8>;
 /// Reservation sizes to try, longest first.
-pub(super) type ReservationSizes = SmallVec<[ReservationSize; 4]>;
+pub(super) type ReservationSizes = SmallVec<ReservationSize, 4>;
 
 /// The size of a reservation, and how it is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,13 +165,11 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> ReservationSizes
         }
         (Limited::Output, Some(history)) => capped(max_length, &history, budgets),
         // All budgets are ample, or none limits the output.
-        (Limited::Requests | Limited::Input | Limited::Output, _) => {
-            smallvec![ReservationSize {
-                length: max_length,
-                control: OutputControl::Full,
-                is_generous: false
-            }]
-        }
+        (Limited::Requests | Limited::Input | Limited::Output, _) => SmallVec::from([ReservationSize {
+            length: max_length,
+            control: OutputControl::Full,
+            is_generous: false,
+        }]),
     }
 }
 
@@ -328,7 +326,7 @@ mod tests {
     /// Decides for one token budget. `left` is None for a shadow budget.
     fn decided(demand: &Demand, input: u64, left: Option<u64>) -> Vec<(u64, OutputControl)> {
         let budgets = Budgets {
-            cost: &|length| smallvec![input + length],
+            cost: &|length| SmallVec::from([input + length]),
             balance: &|_, balance| {
                 left.map(|left| match balance {
                     Balance::Leased => 0,
@@ -418,7 +416,7 @@ mod tests {
     #[test]
     fn the_last_cap_includes_what_other_nodes_have_leased() {
         let budgets = Budgets {
-            cost: &|length| smallvec![length],
+            cost: &|length| SmallVec::from([length]),
             balance: &|_, balance| Some(if matches!(balance, Balance::Unspent) { 20 } else { 0 }),
             counts_usage: &|_| true,
         };

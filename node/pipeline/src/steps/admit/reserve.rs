@@ -41,6 +41,7 @@ pub(crate) struct Reserving<'a> {
 }
 
 /// Reserves the request's cost at one candidate.
+#[expect(clippy::result_large_err, reason = "the only caller takes the denial apart at once")]
 pub(crate) async fn reserve_for(
     reserving: &mut Reserving<'_>,
     candidate: usize,

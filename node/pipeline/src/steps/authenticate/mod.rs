@@ -39,7 +39,7 @@ pub(crate) struct Authentication {
     /// The consumer and the API key. `None` for an anonymous client.
     pub(crate) identity: Option<KeyRecord>,
     /// Where in the request the credentials were found.
-    pub(crate) sources: SmallVec<[KeySource; 1]>,
+    pub(crate) sources: SmallVec<KeySource, 1>,
     /// Headers that authentication sets, replacing the client's values. None removes the header.
     pub(crate) headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The issuer that has verified `token`.

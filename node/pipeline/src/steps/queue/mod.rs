@@ -150,7 +150,7 @@ fn open_gates<'a>(
     routed @ Routed { gateway, plan, call }: Routed<'a>,
     index: usize,
     destination: Destination<'_>,
-) -> Result<SmallVec<[Gate<'a>; 2]>, Refusal> {
+) -> Result<SmallVec<Gate<'a>, 2>, Refusal> {
     let candidate = destination.candidate;
     let mut gates = SmallVec::new();
     for claim in claims(routed, index) {

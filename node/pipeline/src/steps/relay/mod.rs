@@ -318,7 +318,7 @@ impl ModelStream {
                 let stats = self.metered.response.processor.stats();
                 let counted = self.settlement.admission().map(|admission| admission.count(stats));
                 self.write_truncation_comment();
-                let usage = meter::to_api_usage(counted.map(|counted| counted.usage).unwrap_or_default());
+                let usage = meter::to_api_usage(counted.map_or_default(|counted| counted.usage));
                 self.metered.response.processor.truncate(&usage, &mut self.scratch);
                 self.buffer.extend(self.scratch.drain(..));
                 State::Ended

@@ -93,7 +93,7 @@ pub(super) fn resolve_objects(
         let is_pinned = |index: &usize| {
             gateway.cipher().backend(&rule.candidates[*index].backend.name) == pin.account.backend
         };
-        let indexes: SmallVec<_> = (0..rule.candidates.len()).filter(is_pinned).collect();
+        let indexes: SmallVec<_, _> = (0..rule.candidates.len()).filter(is_pinned).collect();
         (!indexes.is_empty()).then(|| Box::new(Pinned { pin, candidates: indexes }))
     });
     // *Scattered* means that some of the objects are not in the account that gets the request.
