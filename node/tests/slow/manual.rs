@@ -45,7 +45,7 @@ fn pages() -> Vec<(PathBuf, String)> {
 
 fn blocks(page: &str) -> Vec<Block<'_>> {
     let parts: Vec<&str> = page.split("\n```").collect();
-    let blocks = parts.chunks_exact(2).filter_map(|prose_and_block| {
+    let blocks = parts.as_chunks::<2>().0.iter().filter_map(|prose_and_block| {
         let (info, text) = prose_and_block[1].split_once('\n')?;
         Some(Block { info, text, is_adjacent: prose_and_block[0].trim().is_empty() })
     });

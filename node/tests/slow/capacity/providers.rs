@@ -19,8 +19,7 @@ async fn requests_are_paced_within_the_minute() {
     for (fields, is_paced) in [(Some("limits: {requestsPerMinute: 120}, maxWait: 50s"), true), (None, false)]
     {
         let mock_provider = MockProvider::start(&["--rate-limit", "azure:rpm=150"]).await;
-        let gateway =
-            Gateway::start(&(manifest(&mock_provider) + &fields.map(capacity).unwrap_or_default())).await;
+        let gateway = Gateway::start(&(manifest(&mock_provider) + &fields.map_or_default(capacity))).await;
         let request = chat("batch");
         let responses = join_all((0..if is_paced { 30 } else { 60 }).map(|_| gateway.send(&request))).await;
         let statuses = counts(responses.iter().map(|response| response.status));

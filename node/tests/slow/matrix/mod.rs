@@ -123,7 +123,7 @@ impl<'a> Column<'a> {
             };
             let message = panic.downcast_ref::<String>().map(String::as_str);
             let message = message.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default();
-            let way = caller.way.map(|way| format!(" by {way:?}")).unwrap_or_default();
+            let way = caller.way.map_or_default(|way| format!(" by {way:?}"));
             self.failures.push(format!("{:?} at {:?}{way}: {message:.400}", self.policy, caller.entry));
         }
     }
@@ -178,7 +178,7 @@ async fn reload(gateway: &Gateway, manifest: &str) {
 }
 
 fn authorize(request: &Request<Bytes>) -> Script {
-    let note = request.headers().get(NOTE_HEADER).map(http::HeaderValue::as_bytes).unwrap_or_default();
+    let note = request.headers().get(NOTE_HEADER).map_or_default(http::HeaderValue::as_bytes);
     let is_denied = [note, request.body()]
         .iter()
         .any(|text| memchr::memmem::find(text, check::DENIED.as_bytes()).is_some());

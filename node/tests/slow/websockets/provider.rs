@@ -66,7 +66,6 @@ fn acceptor(identity: &Identity) -> TlsAcceptor {
     TlsAcceptor::from(Arc::new(config))
 }
 
-#[expect(clippy::result_large_err, reason = "the callback's type is tungstenite's")]
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, received: Arc<Mutex<Vec<Value>>>) {
     let record = |request: &Request, response: Response| {
         let uri = request.uri().to_string();
