@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! cargo bench -p tollgate-api --bench passthrough --no-run
-//! valgrind --tool=callgrind target/release/deps/passthrough-… 64      # the request's size in KB
+//! valgrind --tool=callgrind target/release/build/…/passthrough-… 64   # the request's size in KB
 //! callgrind_annotate --inclusive=yes callgrind.out.… | grep passthrough::step_
 //! ```
 //!

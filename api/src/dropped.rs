@@ -60,7 +60,7 @@ impl Dropped {
         if self.names.is_empty() {
             return None;
         }
-        HeaderValue::try_from(self.names.join(", ")).ok()
+        HeaderValue::try_from(self.names.join(", ").into_bytes()).ok()
     }
 
     /// Fails if an unknown field was dropped. This is for routes that are configured to refuse unknown fields.

@@ -123,6 +123,19 @@ fn no_file_is_too_long() {
     check("at most 500 lines a file", &long.collect::<Vec<_>>());
 }
 
+/// `from_str` accepts only ASCII, but names of models, users and budgets may have any letter.
+#[test]
+fn header_values_are_made_from_bytes() {
+    let offenders = sources().into_iter().filter(|(path, text)| {
+        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+        !is_test(path) && code.contains("HeaderValue::from_str")
+    });
+    check(
+        "`HeaderValue::from_bytes`",
+        &offenders.map(|(path, _)| path.display().to_string()).collect::<Vec<_>>(),
+    );
+}
+
 #[test]
 fn every_file_says_why_it_exists() {
     let silent = sources().into_iter().filter(|(_, text)| !text.starts_with("//!"));

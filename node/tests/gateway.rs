@@ -1,11 +1,15 @@
 //! Successful requests: rule and backend selection, the upstream request, and the response.
 
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{
     GATEWAY, KeyKind, anthropic, backend, backend_with, key, key_with, openai, route, rule,
 };
+use tollgate_harness::stub::{self, StubServer};
 use tollgate_harness::{Gateway, MockProvider, TestRequest, TestResponse};
 
 #[tokio::test]
@@ -79,6 +83,23 @@ async fn routes_and_lists_are_scoped_by_host() {
         listed.sort();
         assert_eq!(listed, expected, "{host}");
     }
+}
+
+#[tokio::test]
+async fn a_model_and_a_header_may_have_letters_beyond_ascii() {
+    let head = Arc::new(Mutex::new(String::new()));
+    let received = Arc::clone(&head);
+    let upstream = StubServer::start(move |request| {
+        received.lock().clone_from(&request.head);
+        (200, stub::chat())
+    })
+    .await;
+    let backend = "{name: one, headerMutation: {set: [{name: x-site, value: Zürich}]}}";
+    let routes = route("all", "", &rule("modèle", backend, ""));
+    let gateway =
+        Gateway::start(&[GATEWAY, &openai("one", &upstream.address.to_string()), &routes].concat()).await;
+    gateway.send(&TestRequest::chat("modèle")).await.expect(200);
+    assert!(head.lock().contains("x-site: Zürich"), "{}", head.lock());
 }
 
 #[tokio::test]

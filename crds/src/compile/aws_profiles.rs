@@ -27,7 +27,7 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
         session_token: settings.get("aws_session_token").copied().map(Sensitive::new),
     };
 
-    let is_header_value = |text: &str| http::HeaderValue::from_str(text).is_ok();
+    let is_header_value = |text: &str| http::HeaderValue::from_bytes(text.as_bytes()).is_ok();
     let is_token_valid = keys.session_token.as_ref().is_none_or(|token| is_header_value(token.expose()));
     if is_header_value(&keys.access_key_id) && is_token_valid {
         Ok(keys)

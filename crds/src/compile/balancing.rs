@@ -139,9 +139,9 @@ fn http_check(http: &Field<'_>) -> Result<HttpCheck, Invalid> {
         Some("HEAD") => Method::HEAD,
         Some(_) => return Err(http.at("method").invalid("GET or HEAD, which generate no paid tokens")),
     };
-    let hostname = http
-        .at("hostname")
-        .optional(|field| HeaderValue::try_from(field.text()?).map_err(|_| field.invalid("a host name")))?;
+    let hostname = http.at("hostname").optional(|field| {
+        HeaderValue::from_bytes(field.text()?.as_bytes()).map_err(|_| field.invalid("a host name"))
+    })?;
     let status = |field: &Field<'_>| {
         let status = u16::try_from(field.count()?).ok().filter(|status| (100..600).contains(status));
         status.ok_or_else(|| field.invalid("an HTTP status"))

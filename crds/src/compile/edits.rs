@@ -98,7 +98,10 @@ fn read_headers(
         problems.push(loaded.problem(&format!("{path}.{field}"), excerpt(value), expected));
     };
     for (index, header) in set.iter().enumerate() {
-        match (HeaderName::from_bytes(header.name.as_bytes()), HeaderValue::from_str(&header.value)) {
+        match (
+            HeaderName::from_bytes(header.name.as_bytes()),
+            HeaderValue::from_bytes(header.value.as_bytes()),
+        ) {
             (Ok(name), Ok(value)) => edits.set.push(marked_as_secret(name, value)),
             (Err(_), _) => report(&format!("set[{index}].name"), &header.name, "a valid header name"),
             (_, Err(_)) => {

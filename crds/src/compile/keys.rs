@@ -55,7 +55,7 @@ fn validate(key: &Sensitive, earlier: &[ApiKey]) -> Result<(), &'static str> {
     if key.expose().contains('\n') {
         return Err("a single key (put additional keys in apiKey-2, apiKey-3 and so on)");
     }
-    if HeaderValue::from_str(key.expose()).is_err() {
+    if HeaderValue::from_bytes(key.expose().as_bytes()).is_err() {
         return Err("a key that is a valid HTTP header value");
     }
     if earlier.iter().any(|known| known.secret == *key) {

@@ -35,7 +35,7 @@ pub(super) fn read(
         [("organization", "openai-organization", organization), ("project", "openai-project", project)]
     {
         let Some(text) = text else { continue };
-        let Ok(value) = HeaderValue::from_str(text) else {
+        let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) else {
             problems.push(loaded.problem(
                 &format!("spec.openAICredentials.{field}"),
                 excerpt(text),

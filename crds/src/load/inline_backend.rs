@@ -79,7 +79,7 @@ fn read_key(value: &Value, lines: &Lines) -> Result<Sensitive, &'static str> {
         Err("a key that is not empty (omit apiKey if the backend needs none)")
     } else if text == REDACTED {
         Err("the key itself, not the placeholder that `tollgate get` shows")
-    } else if HeaderValue::from_str(text).is_err() {
+    } else if HeaderValue::from_bytes(text.as_bytes()).is_err() {
         Err("a key that is a valid HTTP header value")
     } else {
         Ok(Sensitive::new(text))

@@ -116,7 +116,10 @@ fn example_headers(conditions: &[HeaderMatch]) -> Vec<(HeaderName, HeaderValue)>
     let others = conditions.iter().filter(|header| header.name != MODEL_HEADER);
     others
         .filter_map(|header| {
-            Some((header.name.clone(), HeaderValue::try_from(example_value(&header.value)).ok()?))
+            Some((
+                header.name.clone(),
+                HeaderValue::from_bytes(example_value(&header.value).as_bytes()).ok()?,
+            ))
         })
         .collect()
 }

@@ -41,7 +41,8 @@ pub(crate) fn check(variant: u8, input: &[u8]) -> bool {
 /// refuses the form.
 fn check_rewriting(endpoint: Endpoint, content_type: &str, body: &Bytes) -> bool {
     let Ok(peeked) = peek_by_content_type(endpoint, content_type, body) else { return false };
-    let header = HeaderValue::from_str(content_type).expect("the content type came from a header");
+    let header =
+        HeaderValue::from_bytes(content_type.as_bytes()).expect("the content type came from a header");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, header)]);
     let edits = BodyEdits::default();
     let target = exchanges::target(Schema::OpenAi, &edits, None);

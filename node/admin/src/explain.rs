@@ -81,7 +81,9 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
     let host = request.host.clone().map(|host| (header::HOST.to_string(), host));
     let mut headers = HeaderMap::new();
     for (name, value) in request.headers.clone().into_iter().chain(bearer).chain(host) {
-        let (Ok(name), Ok(value)) = (header::HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+        let (Ok(name), Ok(value)) =
+            (header::HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()))
+        else {
             return Err(ApiError::bad_request(
                 "headers, key and host: expected valid HTTP header names and values",
             ));

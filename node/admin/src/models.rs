@@ -121,11 +121,13 @@ fn console_call(
 
     let invalid = |_| ApiError::bad_request(format!("{KEY_HEADER}: expected an API key"));
     let mut headers = HeaderMap::new();
-    headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(invalid)?);
+    headers.insert(header::HOST, HeaderValue::from_bytes(host.as_bytes()).map_err(invalid)?);
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     if let Some(key) = model_key(request, &config.snapshot) {
-        headers
-            .insert(header::AUTHORIZATION, HeaderValue::try_from(format!("Bearer {key}")).map_err(invalid)?);
+        headers.insert(
+            header::AUTHORIZATION,
+            HeaderValue::try_from(format!("Bearer {key}").into_bytes()).map_err(invalid)?,
+        );
     }
 
     let sample = Sample { model, prompt, host, headers, source: request.client };

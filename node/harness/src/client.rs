@@ -163,7 +163,7 @@ pub async fn send_h2_over(
 fn build_request(test_request: &TestRequest) -> Request<Full<Bytes>> {
     let mut request = Request::builder().method(&test_request.method).uri(test_request.path.as_str());
     for (name, value) in &test_request.headers {
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     request.body(Full::new(test_request.body.clone())).unwrap()
 }

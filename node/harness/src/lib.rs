@@ -71,9 +71,13 @@ const MAX_POLL: Duration = Duration::from_millis(400);
 
 /// The `tollgate` binary that Cargo built for the running test.
 pub fn binary() -> PathBuf {
-    // Older runners do not set the variable at run time. Test binaries are in `deps/`, next to `tollgate`.
-    let beside_deps = || std::env::current_exe().unwrap().parent().unwrap().with_file_name("tollgate");
-    std::env::var_os("CARGO_BIN_EXE_tollgate").map_or_else(beside_deps, PathBuf::from)
+    // Cargo sets the variable only for the package `tollgate`. All tests are below the directory that has the binary.
+    let above_test = || {
+        let test = std::env::current_exe().unwrap();
+        let mut candidates = test.ancestors().map(|path| path.with_file_name("tollgate"));
+        candidates.find(|path| path.is_file()).unwrap_or_else(|| test.with_file_name("tollgate"))
+    };
+    std::env::var_os("CARGO_BIN_EXE_tollgate").map_or_else(above_test, PathBuf::from)
 }
 
 /// Polls until `poll` returns a value. Panics after `WAIT_TIMEOUT`.

@@ -74,6 +74,11 @@ impl Venv {
         Ok(Self { python: python(&venv), bytecode: venv.with_file_name("bytecode") })
     }
 
+    /// The directory that holds the environment.
+    pub fn directory(&self) -> &Path {
+        self.python.ancestors().nth(2).expect("the interpreter is in bin")
+    }
+
     /// The path of a program that one of the packages has installed.
     pub fn program(&self, name: &str) -> PathBuf {
         self.python.with_file_name(name)

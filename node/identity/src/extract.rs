@@ -91,7 +91,7 @@ pub fn remove_credential(source: &KeySource, headers: &mut HeaderMap, uri: &mut 
             let remaining = remaining.join("; ");
             headers.remove(header::COOKIE);
             if !remaining.is_empty()
-                && let Ok(value) = HeaderValue::from_str(&remaining)
+                && let Ok(value) = HeaderValue::from_bytes(remaining.as_bytes())
             {
                 headers.insert(header::COOKIE, value);
             }

@@ -89,5 +89,5 @@ fn read_dropped_params(params: &mut Fields<'_>) -> Vec<String> {
 pub(super) fn is_header_value(variables: &Variables<'_>, template: &str) -> bool {
     variables
         .evaluate(template)
-        .is_none_or(|text| !text.trim().is_empty() && text.trim().parse::<HeaderValue>().is_ok())
+        .is_none_or(|text| !text.trim().is_empty() && HeaderValue::from_bytes(text.trim().as_bytes()).is_ok())
 }

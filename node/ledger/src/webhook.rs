@@ -66,8 +66,10 @@ impl Webhook {
             for (name, value) in
                 [("webhook-id", id), ("webhook-timestamp", &timestamp), ("webhook-signature", &signature)]
             {
-                headers
-                    .insert(name, HeaderValue::from_str(value).map_err(|error| format!("{name}: {error}"))?);
+                headers.insert(
+                    name,
+                    HeaderValue::from_bytes(value.as_bytes()).map_err(|error| format!("{name}: {error}"))?,
+                );
             }
         }
         self.endpoint.post_with(body, headers)

@@ -213,7 +213,7 @@ fn key_header(key: &McpKey) -> Option<&HeaderName> {
 
 fn set_secret(headers: &mut HeaderMap, name: &HeaderName, text: &str) -> Result<(), Failure> {
     let invalid = |_| Failure::NotSent("its credential is not a valid header value".to_owned());
-    let mut value = HeaderValue::from_str(text).map_err(invalid)?;
+    let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(invalid)?;
     value.set_sensitive(true);
     headers.insert(name, value);
     Ok(())

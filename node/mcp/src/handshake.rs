@@ -108,9 +108,10 @@ impl McpContext {
         let session = ClientSession { legs, ..self.client.session.clone().unwrap_or_default() };
         let id = self.gateway.mcp.cipher.encrypt(&self.route.name.to_string(), &session);
         let mut response = result_response(request, &result);
-        response
-            .headers_mut()
-            .insert(SESSION_HEADER, HeaderValue::from_str(&id).expect("base64 is a valid header value"));
+        response.headers_mut().insert(
+            SESSION_HEADER,
+            HeaderValue::from_bytes(id.as_bytes()).expect("base64 is a valid header value"),
+        );
         Ok(response)
     }
 

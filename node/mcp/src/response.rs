@@ -91,7 +91,7 @@ impl ErrorFormat {
             parts.push(format!("scope=\"{}\"", scopes.join(" ")));
         }
         parts.extend(self.metadata_url.as_ref().map(|url| format!("resource_metadata=\"{url}\"")));
-        HeaderValue::from_str(format!("Bearer {}", parts.join(", ")).trim_end()).ok()
+        HeaderValue::from_bytes(format!("Bearer {}", parts.join(", ")).trim_end().as_bytes()).ok()
     }
 }
 
@@ -106,7 +106,7 @@ fn is_invalid_token(refusal: &Refusal) -> bool {
 /// The `WWW-Authenticate` header with which an MCP server has rejected the client's token.
 fn server_challenge(refusal: &Refusal) -> Option<HeaderValue> {
     let Refusal::McpChallenge { challenge, .. } = refusal else { return None };
-    HeaderValue::from_str(challenge).ok()
+    HeaderValue::from_bytes(challenge.as_bytes()).ok()
 }
 
 /// A JSON-RPC error for the request `id`. `challenge` is the value of its `WWW-Authenticate` header.

@@ -54,7 +54,7 @@ fn forwarded_headers(call: &Call) -> HeaderMap {
     }
     // An HTTP/2 client sends its host as `:authority`.
     if let Some(host) =
-        call.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok())
+        call.uri.authority().and_then(|authority| HeaderValue::from_bytes(authority.as_str().as_bytes()).ok())
     {
         headers.insert(header::HOST, host);
     }
@@ -99,7 +99,7 @@ fn redirect_response(
 
     let mut response = Response::new(ResponseBody::from_chunks(Vec::new()));
     *response.status_mut() = StatusCode::from_u16(*status).unwrap_or(StatusCode::FOUND);
-    if let Ok(location) = HeaderValue::from_str(&format!("{scheme}://{host}{port}{path}")) {
+    if let Ok(location) = HeaderValue::from_bytes(format!("{scheme}://{host}{port}{path}").as_bytes()) {
         response.headers_mut().insert(header::LOCATION, location);
     }
     response

@@ -42,7 +42,7 @@ pub async fn serve(
 ) -> Result<Response<ResponseBody>, Refusal> {
     let mut call = Call::new(ingress, incoming, Kind::Lookup);
     if let ModelQuery::One(id) = &query
-        && let Ok(id) = HeaderValue::from_str(id)
+        && let Ok(id) = HeaderValue::from_bytes(id.as_bytes())
     {
         // Naming a model selects its rule, even that of another tenant.
         call.headers.insert(MODEL_HEADER, id);

@@ -141,7 +141,7 @@ async fn exchange(
 ) -> Result<AdminResponse, String> {
     let mut request = Request::builder().method(method).uri(admin_url(admin, path)?);
     if let Some(token) = token {
-        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}").into_bytes());
     }
     if let Some(name) = operator_name() {
         request = request.header(OPERATOR_HEADER, super::output::escape_query(&name));

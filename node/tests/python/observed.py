@@ -18,7 +18,6 @@ from typing import Any
 from urllib.parse import quote
 
 import pandas as pd
-import rotel
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2
 from playwright.sync_api import expect, sync_playwright
 from processes import TOLLGATE, WORK, Node, address, get, start, until
@@ -54,7 +53,7 @@ def cluster() -> list[Node]:
     threading.Thread(target=backend.serve_forever, daemon=True).start()
     start(
         "collector",
-        [Path(rotel.__file__).with_name("rotel-agent"), "start"],
+        [next(Path(os.environ["TEST_ROTEL_VENV"]).glob("lib/*/site-packages/rotel/rotel-agent")), "start"],
         ROTEL_OTLP_HTTP_ENDPOINT=collector,
         ROTEL_OTLP_GRPC_ENDPOINT=address(),
         ROTEL_OTLP_EXPORTER_ENDPOINT=f"http://127.0.0.1:{backend.server_port}",

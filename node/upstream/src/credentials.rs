@@ -176,7 +176,7 @@ pub fn set_key_header(backend: &Backend, key: &str, headers: &mut HeaderMap) -> 
         CredentialKind::AzureApiKey => (HeaderName::from_static("api-key"), key.to_owned()),
         CredentialKind::AnthropicApiKey => (HeaderName::from_static("x-api-key"), key.to_owned()),
     };
-    let mut value = HeaderValue::try_from(text).map_err(|_| NoCredential::InvalidKey)?;
+    let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| NoCredential::InvalidKey)?;
     value.set_sensitive(true);
     headers.insert(name, value);
     Ok(())

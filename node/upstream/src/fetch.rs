@@ -162,7 +162,7 @@ pub(super) fn build_request(
 ) -> Result<FetchRequest, String> {
     let mut request = Request::builder().method(method).uri(uri);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let request = request.body(Bytes::from(body));
     request.map_err(|error| format!("cannot build a request for {}: {error}", tollgate_crds::redact_url(uri)))

@@ -266,5 +266,5 @@ impl Endpoint {
 fn host_header(scheme: &Scheme, authority: &Authority) -> HeaderValue {
     let default_port = if *scheme == Scheme::HTTPS { 443 } else { 80 };
     let host = if authority.port_u16() == Some(default_port) { authority.host() } else { authority.as_str() };
-    HeaderValue::from_str(host).expect("an authority is a valid header value")
+    HeaderValue::from_bytes(host.as_bytes()).expect("an authority is a valid header value")
 }

@@ -231,7 +231,7 @@ fn move_to_headers(draft: &mut Draft, headers: &mut HeaderMap) -> Result<(), Unt
     let Some(betas) = draft.value("anthropic_beta") else { return Ok(()) };
     let betas = serde_json::from_slice::<Vec<String>>(&betas)
         .ok()
-        .and_then(|betas| HeaderValue::try_from(betas.join(",")).ok());
+        .and_then(|betas| HeaderValue::try_from(betas.join(",").into_bytes()).ok());
     let invalid = || Untranslatable::at("anthropic_beta", "`anthropic_beta` must be a list of beta names");
     let betas = betas.ok_or_else(invalid)?;
     if !betas.is_empty() {

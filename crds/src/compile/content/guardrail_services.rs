@@ -59,7 +59,7 @@ pub(super) fn read(
     if let Some(reference) = &spec.api_key_ref {
         let field = format!("spec.rules[{rule}].service.apiKeyRef");
         let key = key_values::local_secret(context.index, loaded, &field, reference, problems);
-        api_key = key.filter(|key| HeaderValue::from_str(key.expose().trim()).is_ok());
+        api_key = key.filter(|key| HeaderValue::from_bytes(key.expose().trim().as_bytes()).is_ok());
         if api_key.is_none() {
             return Err(expected_at(".apiKeyRef", "a key that is a valid HTTP header value"));
         }

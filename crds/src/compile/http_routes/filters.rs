@@ -75,7 +75,7 @@ impl Filters {
             "URLRewrite" => {
                 let UrlRewrite { hostname, path } =
                     url_rewrite.as_ref().ok_or_else(|| missing("urlRewrite"))?;
-                self.host = hostname.as_ref().and_then(|host| HeaderValue::from_str(host).ok());
+                self.host = hostname.as_ref().and_then(|host| HeaderValue::from_bytes(host.as_bytes()).ok());
                 let path = path.as_ref().map(read_path).transpose();
                 self.path = path.map_err(|expected| FilterError { field: ".urlRewrite.path", expected })?;
                 Ok(())
@@ -105,7 +105,7 @@ fn missing(field: &str) -> FilterError {
 fn read_headers(spec: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Result<(), String> {
     let HeaderModifier { set, add, remove } = spec.ok_or("headers to set, add or remove")?;
     let header = |HeaderSpec { name, value }: &HeaderSpec| {
-        let read = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
+        let read = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_bytes(value.as_bytes()));
         if let (Ok(name), Ok(value)) = read {
             // The value may be a credential, so it is kept out of error messages.
             Ok(crate::compile::edits::marked_as_secret(name, value))

@@ -38,7 +38,7 @@ pub(super) fn headers(
         let text = certificates::text(secret, key, &mut Vec::new())?;
         let invalid = || format!("a valid header in key {key} of Secret {name}");
         let header = HeaderName::try_from(key).map_err(|_| invalid())?;
-        let mut value = HeaderValue::from_str(text.expose()).map_err(|_| invalid())?;
+        let mut value = HeaderValue::from_bytes(text.expose().as_bytes()).map_err(|_| invalid())?;
         value.set_sensitive(true);
         Ok((header, value))
     };

@@ -210,8 +210,9 @@ fn disable_extension_targets(index: &mut Index<'_>, problems: &mut Vec<Problem>)
 fn read_cors(spec: &CorsSpec) -> Cors {
     let CorsSpec { allow_origins, allow_methods, allow_headers, expose_headers, max_age, allow_credentials } =
         spec;
-    let list =
-        |texts: &[String]| HeaderValue::from_str(&texts.join(", ")).ok().filter(|value| !value.is_empty());
+    let list = |texts: &[String]| {
+        HeaderValue::from_bytes(texts.join(", ").as_bytes()).ok().filter(|value| !value.is_empty())
+    };
     Cors {
         origins: allow_origins.clone(),
         methods: list(allow_methods),

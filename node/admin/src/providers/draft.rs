@@ -347,7 +347,7 @@ fn identifier<'a>(values: &'a FieldValues, field: &str) -> Result<&'a str, Failu
 fn credential_field(values: &FieldValues, field: &str) -> Result<Option<String>, Failure> {
     let Some(value) = values.get(field) else { return Ok(None) };
     let value = value.strip_prefix("Bearer ").unwrap_or(value).trim();
-    if !value.is_ascii() || HeaderValue::from_str(value).is_err() {
+    if !value.is_ascii() || HeaderValue::from_bytes(value.as_bytes()).is_err() {
         let message =
             format!("The field {field} has a line break or a character that no key has. Copy it again.");
         return Err(Cause::Credential.because(message));

@@ -152,7 +152,8 @@ impl Reply for Page {
         for (name, value) in self.headers {
             response.headers_mut().append(
                 name,
-                HeaderValue::try_from(value).expect("URLs and tokens have no control characters"),
+                HeaderValue::from_bytes(value.as_bytes())
+                    .expect("URLs and tokens have no control characters"),
             );
         }
         response

@@ -165,7 +165,7 @@ impl Entry<'_> {
         let mut headers = self.map("headers")?;
         for (name, value) in &mut headers {
             *value = value.trim().to_owned();
-            if HeaderName::try_from(name).is_err() || HeaderValue::from_str(value).is_err() {
+            if HeaderName::try_from(name).is_err() || HeaderValue::from_bytes(value.as_bytes()).is_err() {
                 return Err(EntryError::new(
                     format!("headers.{}", name.escape_debug()),
                     "a valid header name and value",

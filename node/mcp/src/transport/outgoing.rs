@@ -64,7 +64,7 @@ impl Outgoing {
 
     /// Sets a header, if `value` is present and valid.
     pub(crate) fn set(&mut self, name: HeaderName, value: Option<&str>) {
-        if let Some(value) = value.and_then(|value| HeaderValue::from_str(value).ok()) {
+        if let Some(value) = value.and_then(|value| HeaderValue::from_bytes(value.as_bytes()).ok()) {
             self.headers.insert(name, value);
         }
     }

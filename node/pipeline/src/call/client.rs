@@ -90,7 +90,7 @@ impl Remote {
     pub fn forwarded_for(&self, headers: &HeaderMap) -> Option<HeaderValue> {
         let peer = self.peer?.to_canonical().to_string();
         let earlier = headers.get_all(FORWARDED_FOR).iter().filter_map(|value| value.to_str().ok());
-        HeaderValue::try_from(earlier.chain([&*peer]).collect::<Vec<_>>().join(", ")).ok()
+        HeaderValue::try_from(earlier.chain([&*peer]).collect::<Vec<_>>().join(", ").into_bytes()).ok()
     }
 
     /// The URL by which the client has reached the gateway, without a trailing slash.

@@ -65,7 +65,7 @@ impl Call {
 
     fn set_model(&mut self, model: Model) -> Result<(), Refusal> {
         check_name(&model.name)?;
-        let value = HeaderValue::from_str(&model.name).map_err(|_| unknown(&model.name))?;
+        let value = HeaderValue::from_bytes(model.name.as_bytes()).map_err(|_| unknown(&model.name))?;
         self.headers.insert(MODEL_HEADER, value);
         self.model = model;
         Ok(())

@@ -56,8 +56,8 @@ impl BudgetHeaders {
         let reset_s = budget_status.until_ms.map(|until_ms| until_ms.div_ceil(1_000));
         if self.made_from != Some((limit, reset_s)) {
             self.made_from = Some((limit, reset_s));
-            let name = HeaderValue::from_str(name).ok();
-            let unit = HeaderValue::from_str(unit_name(unit)).ok();
+            let name = HeaderValue::from_bytes(name.as_bytes()).ok();
+            let unit = HeaderValue::from_bytes(unit_name(unit).as_bytes()).ok();
             self.values = [name, unit, amount(limit), reset_s.map(HeaderValue::from)];
         }
 

@@ -86,7 +86,7 @@ fn build(
         forwarded_headers(&client, rule, candidate, upstream.translated.then(|| endpoint.dialect()));
     // The header that names the model must agree with the renamed model in the body.
     if candidate.model_override.is_some()
-        && let Ok(value) = HeaderValue::from_str(target.model)
+        && let Ok(value) = HeaderValue::from_bytes(target.model.as_bytes())
     {
         headers.insert(MODEL_HEADER, value);
     }

@@ -423,7 +423,7 @@ fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Re
 fn rewrite_file_name(headers: &mut HeaderMap, prefix: &str) {
     let Some(value) = headers.remove(header::CONTENT_DISPOSITION) else { return };
     let text = String::from_utf8_lossy(value.as_bytes()).replace(prefix, "");
-    if let Ok(value) = HeaderValue::try_from(text) {
+    if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
         headers.insert(header::CONTENT_DISPOSITION, value);
     }
 }

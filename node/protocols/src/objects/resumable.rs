@@ -35,7 +35,9 @@ pub(super) fn rewrite_url(
     let Some((_, query)) = url.to_str().unwrap_or_default().split_once('?') else { return };
 
     let id = gateway.cipher().encrypt(origin, &[query, own_parameters].concat());
-    if let Ok(url) = HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", call.base_url())) {
+    if let Ok(url) =
+        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", call.base_url()).into_bytes())
+    {
         headers.insert(UPLOAD_URL, url);
     }
 }

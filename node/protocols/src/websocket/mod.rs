@@ -147,7 +147,7 @@ fn turn_headers(handshake: &HeaderMap, uri: &Uri) -> HeaderMap {
     // Azure's client for browsers sends a token this way (npm `openai`, `OpenAIRealtimeWebSocket.azure`).
     let mut query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let token = query.find(|(name, _)| name.eq_ignore_ascii_case("authorization"));
-    if let Some(Ok(token)) = token.map(|(_, token)| HeaderValue::from_str(&token)) {
+    if let Some(Ok(token)) = token.map(|(_, token)| HeaderValue::from_bytes(token.as_bytes())) {
         headers.entry(header::AUTHORIZATION).or_insert(token);
     }
     headers

@@ -106,10 +106,9 @@ impl Settings {
         let uri = collector_uri(env, &endpoint, protocol)?;
 
         let headers = parse_pairs(otlp("HEADERS"));
-        if headers
-            .iter()
-            .any(|(name, value)| name.parse::<HeaderName>().is_err() || value.parse::<HeaderValue>().is_err())
-        {
+        if headers.iter().any(|(name, value)| {
+            name.parse::<HeaderName>().is_err() || HeaderValue::from_bytes(value.as_bytes()).is_err()
+        }) {
             return Err(SettingsError::Headers);
         }
         for name in ["CERTIFICATE", "CLIENT_CERTIFICATE"].into_iter().filter(|name| otlp(name).is_some()) {

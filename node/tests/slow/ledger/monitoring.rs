@@ -116,13 +116,19 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
 #[test]
 fn real_programs_accept_the_output_of_three_nodes() {
     const NEEDS: &str = "python3, chromium, and either micromamba or prometheus and rclone 1.65 or newer";
-    let (path, venv) = match search_path().and_then(|path| Ok((path, Venv::prepare("observed")?))) {
+    let prepare = |path| Ok((path, Venv::prepare("observed")?, Venv::prepare_with_python_3_12("rotel")?));
+    let (path, venv, rotel) = match search_path().and_then(prepare) {
         Ok(found) => found,
         Err(reason) => return skip(&reason, NEEDS),
     };
+    let rotel = rotel.directory().to_str().unwrap();
     let script = Script {
         name: "observed.py",
-        environment: &[("TOLLGATE", env!("CARGO_BIN_EXE_tollgate")), ("PATH", &path)],
+        environment: &[
+            ("TOLLGATE", env!("CARGO_BIN_EXE_tollgate")),
+            ("PATH", &path),
+            ("TEST_ROTEL_VENV", rotel),
+        ],
         timeout: Duration::from_mins(10),
     };
     println!("{}", venv.run(&script).unwrap_or_else(|output| panic!("{output}")));

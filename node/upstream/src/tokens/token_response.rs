@@ -64,7 +64,7 @@ impl TokenResponse {
 
     /// The value of `Authorization`.
     pub(super) fn authorization(&self) -> Result<HeaderValue, String> {
-        let mut value = HeaderValue::try_from(format!("Bearer {}", self.access_token))
+        let mut value = HeaderValue::try_from(format!("Bearer {}", self.access_token).into_bytes())
             .map_err(|_| "the access token is not a valid header value".to_owned())?;
         value.set_sensitive(true);
         Ok(value)
@@ -72,7 +72,8 @@ impl TokenResponse {
 
     /// Converts the response to request headers with a lifetime.
     pub(super) fn to_expiring(&self) -> Result<Expiring<Token>, String> {
-        let quota_project = self.quota_project.as_ref().map(HeaderValue::try_from).transpose();
+        let quota_project =
+            self.quota_project.as_ref().map(|name| HeaderValue::from_bytes(name.as_bytes())).transpose();
         let quota_project =
             quota_project.map_err(|_| "the quota project is not a valid header value".to_owned())?;
         let value = Token { authorization: self.authorization()?, quota_project };

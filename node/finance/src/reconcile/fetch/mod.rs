@@ -111,7 +111,8 @@ fn without_keys(error: &str) -> String {
 impl<'a> Client<'a> {
     fn new(account: &'a BillingAccount, headers: &[(&'static str, &str)]) -> Result<Self, String> {
         let header = |(name, value): &(&'static str, &str)| {
-            let value = HeaderValue::from_str(value).map_err(|_| "the admin key is not valid in a header")?;
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| "the admin key is not valid in a header")?;
             Ok::<_, String>((HeaderName::from_static(name), value))
         };
         Ok(Self { account, headers: headers.iter().map(header).collect::<Result<_, _>>()? })

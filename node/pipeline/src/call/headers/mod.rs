@@ -133,7 +133,7 @@ pub(crate) fn filter_betas<'a>(client: &'a HeaderMap, filters: &[BetaFilter]) ->
     let mut headers = client.clone();
     headers.remove(BETA_HEADER);
     if !allowed.is_empty()
-        && let Ok(value) = HeaderValue::from_str(&allowed.join(","))
+        && let Ok(value) = HeaderValue::from_bytes(allowed.join(",").as_bytes())
     {
         headers.insert(BETA_HEADER, value);
     }

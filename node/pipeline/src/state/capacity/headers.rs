@@ -46,7 +46,7 @@ impl PickerHeaders {
 fn replace(headers: &mut HeaderMap, names: [&'static str; 2], value: &str) {
     for name in names {
         let name = HeaderName::from_static(name);
-        match HeaderValue::from_str(value) {
+        match HeaderValue::from_bytes(value.as_bytes()) {
             Ok(value) if !value.is_empty() => headers.insert(name, value),
             _ => headers.remove(name),
         };

@@ -39,7 +39,9 @@ pub(super) async fn authenticate_jwt(
             }
             match verify_jwt(key_sets, issuer, &text).await {
                 Ok(token) => {
-                    let value = |claim: &ClaimHeader| HeaderValue::try_from(token.claim(&claim.claim)?).ok();
+                    let value = |claim: &ClaimHeader| {
+                        HeaderValue::from_bytes(token.claim(&claim.claim)?.as_bytes()).ok()
+                    };
                     let claims = issuer.claims.iter();
                     auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
                     // Remember where the token was found, so that it can be removed from the request.

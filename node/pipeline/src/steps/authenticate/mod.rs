@@ -212,7 +212,7 @@ fn authenticate_policy_key(
     auth.sources.push(source.clone());
     // The policy can ask for the client's name to be forwarded in a header.
     if let Some(name) = client_header {
-        let id = HeaderValue::from_str(&client.consumer.name.name).ok();
+        let id = HeaderValue::from_bytes(client.consumer.name.name.as_bytes()).ok();
         auth.headers.push((name.clone(), id));
     }
     Ok(())

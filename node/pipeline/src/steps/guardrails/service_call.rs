@@ -308,7 +308,7 @@ impl Services {
                     (header::AUTHORIZATION, format!("Bearer {key}"))
                 }
             };
-            let mut value = HeaderValue::try_from(value).map_err(|_| ServiceError::Unusable)?;
+            let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| ServiceError::Unusable)?;
             value.set_sensitive(true);
             headers.insert(name, value);
         }

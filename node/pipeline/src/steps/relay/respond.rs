@@ -127,7 +127,7 @@ pub(crate) fn unmetered(
 /// if the response is buffered.
 fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
     let cost = context.cost_nano_usd.map(|nano_usd| HeaderValue::try_from(format_dollars(nano_usd)));
-    let ended_by = context.budget.as_deref().map(HeaderValue::try_from);
+    let ended_by = context.budget.as_deref().map(|name| HeaderValue::from_bytes(name.as_bytes()));
     for (name, value) in [(COST_HEADER, cost), (ENDED_BY_HEADER, ended_by)] {
         if let Some(Ok(value)) = value {
             headers.insert(name, value);
