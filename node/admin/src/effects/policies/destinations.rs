@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use tollgate_config::edit::Edits;
 use tollgate_crds::{Allowlist, Candidate, Destination, Policy, Probe, ResourceName, Rule, Snapshot};
 use tollgate_ratelimit::selector::Dimension;
 
@@ -40,8 +41,11 @@ struct Origins<'a> {
     of_model: Vec<&'a Path<'a>>,
 }
 
-pub(super) fn find(Snapshots { old, new }: Snapshots<'_>, findings: &mut Findings) {
-    let has_same_rules = Arc::ptr_eq(&old.routes, &new.routes) && Arc::ptr_eq(&old.http, &new.http);
+pub(super) fn find(edits: &Edits, Snapshots { old, new }: Snapshots<'_>, findings: &mut Findings) {
+    // The routes that a node generates from its environment are compiled again with every change, even of a key.
+    let is_about_callers = |name: &String| name.starts_with("Consumer ") || name.starts_with("Budget ");
+    let has_same_rules = edits.actions.keys().all(is_about_callers)
+        || (Arc::ptr_eq(&old.routes, &new.routes) && Arc::ptr_eq(&old.http, &new.http));
     if has_same_rules && !old.policies_changed_in(new).any(Policy::targets_rules) {
         return;
     }

@@ -32,7 +32,7 @@ struct Findings(BTreeMap<String, BTreeSet<String>>);
 pub(super) fn lifted(edits: &Edits, snapshots: Snapshots<'_>) -> Vec<LiftedPolicy> {
     let mut findings = Findings::default();
     find_narrowed(edits, snapshots, &mut findings);
-    destinations::find(snapshots, &mut findings);
+    destinations::find(edits, snapshots, &mut findings);
     callers::find(edits, snapshots, &mut findings);
 
     let mut all = Vec::new();
