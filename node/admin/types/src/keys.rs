@@ -22,7 +22,7 @@ pub struct KeyChange {
     /// If `end` or `remove` names that key too, the new one replaces it, and continues its buckets and overrides.
     /// Without a `name`, the next free one is used. Without a value, a key is generated.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<crate::schemas::AddedKeySpec>")]
+    #[schemars(with = "crate::schemas::AddedKeySpec")]
     pub add: Option<Map<String, Value>>,
     /// A key to expire: its `name` and `notAfter`.
     #[serde(skip_serializing_if = "Option::is_none")]
