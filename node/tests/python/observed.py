@@ -23,6 +23,7 @@ from playwright.sync_api import expect, sync_playwright
 from processes import TOLLGATE, WORK, Node, address, get, start, until
 
 ROOT = Path(__file__).resolve().parents[3]
+ROTEL = Path(os.environ["TEST_ROTEL_VENV"])
 MARKUP = "<img src=x onerror=alert(1)>"
 CONTENT_LOG = "kind: ContentLog\nmetadata: {name: all}\nspec: {export: true, spans: [OpenTelemetry]}"
 S3 = {
@@ -53,7 +54,9 @@ def cluster() -> list[Node]:
     threading.Thread(target=backend.serve_forever, daemon=True).start()
     start(
         "collector",
-        [next(Path(os.environ["TEST_ROTEL_VENV"]).glob("lib/*/site-packages/rotel/rotel-agent")), "start"],
+        [next(ROTEL.glob("lib/*/site-packages/rotel/rotel-agent")), "start"],
+        # The agent is linked with the library of its environment's Python.
+        LD_LIBRARY_PATH=str((ROTEL / "bin/python").resolve().parents[1] / "lib"),
         ROTEL_OTLP_HTTP_ENDPOINT=collector,
         ROTEL_OTLP_GRPC_ENDPOINT=address(),
         ROTEL_OTLP_EXPORTER_ENDPOINT=f"http://127.0.0.1:{backend.server_port}",
