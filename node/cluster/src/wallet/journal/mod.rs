@@ -36,6 +36,7 @@ use metrics::histogram;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::runtime::Handle;
 use tollgate_ratelimit::journal::{JournalState, Opened, Record, Writer};
+use tollgate_runtime::workers;
 
 use self::file::{Draft, JournalFile};
 pub use self::pending_write::{JournalFailed, PendingWrite};
@@ -144,7 +145,7 @@ impl Journal {
             bytes: AtomicU64::new(file.bytes),
             file: Mutex::new(Some(file)),
             log: Mutex::new(log),
-            queues: Queues::default(),
+            queues: Queues::new(workers::cores()),
             is_background_write_scheduled: AtomicBool::new(false),
             flush_started: Mutex::default(),
             was_slow: AtomicBool::new(false),

@@ -38,7 +38,8 @@ impl PendingWrite {
         if let Some(outcome) = self.outcome() {
             return Poll::Ready(outcome);
         }
-        self.journal.queues.local().add_waiter(cx.waker());
+        let queues = &self.journal.queues;
+        queues.lock(queues.local()).add_waiter(cx.waker());
         // A write may have ended before the waker was stored.
         self.outcome().map_or(Poll::Pending, Poll::Ready)
     }

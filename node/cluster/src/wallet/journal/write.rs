@@ -15,6 +15,7 @@ use tollgate_ratelimit::journal::Record;
 use tollgate_runtime::workers;
 
 use super::file::JournalFile;
+use super::queues::Queue;
 use super::{Journal, PendingWrite};
 
 /// Writes count as stalled once they have made no progress for this long.
@@ -37,14 +38,10 @@ impl Journal {
         self: &Arc<Self>,
         make: impl FnOnce() -> Record<'static>,
     ) -> PendingWrite {
-        let mut queue = self.queues.local();
-        let number = self.queues.push(&mut queue, make);
-        if !queue.is_write_scheduled {
-            queue.is_write_scheduled = self.schedule_on_worker();
-        }
-        let is_scheduled = queue.is_write_scheduled;
-        drop(queue);
-        if !is_scheduled {
+        let queue = self.queues.local();
+        let number = self.queues.lock(queue).push(make);
+        // A write that is scheduled clears the flag before it starts, so it includes this record.
+        if !queue.is_write_scheduled.load(Ordering::SeqCst) && !self.schedule_on_worker(queue) {
             self.write_in_background();
         }
         PendingWrite::new(self, number)
@@ -56,9 +53,9 @@ impl Journal {
         records: Vec<Record<'static>>,
         work: impl FnOnce() -> T,
     ) -> T {
-        let mut queues = self.queues.all();
+        let mut queues = self.queues.lock_all();
         for record in records {
-            self.queues.push(&mut queues[0], || record);
+            queues[0].push(|| record);
         }
         let output = work();
         drop(queues);
@@ -70,19 +67,23 @@ impl Journal {
 
     /// Schedules a write on the current thread, after its ready tasks. Returns `false` if the disk is slow or the
     /// thread is not a worker.
-    fn schedule_on_worker(self: &Arc<Self>) -> bool {
+    fn schedule_on_worker(self: &Arc<Self>, queue: &Queue) -> bool {
         if self.was_slow.load(Ordering::Relaxed) {
             return false;
         }
         let journal = Arc::clone(self);
         let job = move |woken: &mut Vec<Waker>| {
-            journal.queues.local().is_write_scheduled = false;
+            journal.queues.local().is_write_scheduled.store(false, Ordering::SeqCst);
             match journal.file.try_lock() {
                 Some(file) => journal.write_to(file, woken),
                 None => journal.write_in_background(),
             }
         };
-        workers::run_between_tasks(job).is_ok()
+        let is_scheduled = workers::run_between_tasks(job).is_ok();
+        if is_scheduled {
+            queue.is_write_scheduled.store(true, Ordering::SeqCst);
+        }
+        is_scheduled
     }
 
     /// Schedules a write on a blocking thread, unless one is already scheduled.
