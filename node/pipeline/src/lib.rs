@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | [`driver`] | Runs the steps, and is the only way to a backend. Start reading here. |
 //! | `steps` | One module per step. It is private, so that a protocol cannot skip the driver. |
+//! | `request` | Owns an admitted request's plan, admission and context until its last byte. |
 //! | `billing` | What an admitted call has reserved, and what it is charged. |
 //! | [`jobs`] | Batches and background responses, which are settled after their request has ended. |
 //! | [`state`] | What a node keeps between requests. |
@@ -25,6 +26,7 @@ pub mod jobs;
 pub mod pools;
 pub mod quota;
 pub mod refusal;
+mod request;
 pub mod state;
 mod steps;
 

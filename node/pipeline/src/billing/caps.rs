@@ -13,13 +13,47 @@
 //! time. Without one, the reservation *grows* while the response streams (see `grow`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tollgate_api::model_rules::ModelRules;
+use tollgate_crds::CompiledBudget;
+use tollgate_ratelimit::time::{Span, Timestamp};
+use tollgate_runtime::clock;
+use tollgate_telemetry::context::ExhaustedBudget;
 
 use super::Admission;
+use super::active::ActiveReservation;
+use super::meter::MeteredUsage;
 use crate::call::upstream_request::RequestOptions;
 
 impl Admission {
+    /// The budget that ran out during the response.
+    pub(crate) fn exhausted_budget(&self) -> ExhaustedBudget {
+        self.find_exhausted_budget().unwrap_or_default()
+    }
+
+    fn find_exhausted_budget(&self) -> Option<ExhaustedBudget> {
+        let ActiveReservation { account, growing, .. } = self.active.as_deref()?;
+        let growing = growing.as_ref()?;
+        let bucket = account.buckets.get(growing.exhausted_budget?)?;
+        let CompiledBudget { resource, budget, .. } = &*bucket.budget;
+        let now = Timestamp(clock::unix_ms());
+        // A window that lasts forever never refills.
+        let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
+        let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
+        Some(ExhaustedBudget {
+            budget: Some(resource.clone()),
+            refills_in,
+            has_timed_out: growing.has_timed_out,
+        })
+    }
+
+    /// The budget that set the output cap, if the response reached that cap.
+    pub(crate) fn capped_by(&self, counted: &MeteredUsage) -> Option<ExhaustedBudget> {
+        let active = self.active.as_ref()?;
+        active.reached_cap(counted.usage.output).then(|| self.exhausted_budget())
+    }
+
     /// Caps the response at the reserved output, because a budget cannot pay for more, and records the index of that
     /// budget. Does nothing if no budget limits the output.
     pub(crate) fn cap_at_reserved_output(&mut self, exhausted_budget: usize) {

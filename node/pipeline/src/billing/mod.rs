@@ -33,12 +33,9 @@ use tollgate_crds::catalog::OnDisconnect;
 use tollgate_crds::{CompiledBudget, ReservationMode, Rule};
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::capacity::Ending;
-use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::{Certainty, Row};
-use tollgate_runtime::clock;
 use tollgate_telemetry::billing;
-use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_telemetry::timing::OutputTiming;
 
 use crate::billing::bill::RuleCandidate;
@@ -49,7 +46,6 @@ use crate::call::plan::Routed;
 use crate::pools::Permit;
 use crate::quota::{self, Delivery};
 use crate::state::capacity::Clearance;
-use crate::state::drain::Waiter;
 use active::ActiveReservation;
 use bill::{Bill, Outcome};
 pub(crate) use grow::Funds;
@@ -89,7 +85,6 @@ pub(crate) struct Admission {
     /// The billing terms that the client requested.
     pub(crate) terms: BillingTerms,
     pub(crate) member: Arc<Member>,
-    pub(crate) drain_timeout: Waiter,
     pub(crate) request_bytes: usize,
     /// The cost in the ledger of all attempts so far, if any had a price.
     pub(crate) cost_nano_usd: Option<Amount>,
@@ -133,10 +128,33 @@ impl Admission {
             rule: Arc::clone(&plan.rule),
             terms: plan.terms,
             member: Arc::clone(&gateway.member),
-            drain_timeout: gateway.drain.timed_out.waiter(),
             request_bytes: call.body.len(),
             cost_nano_usd: None,
         }
+    }
+
+    /// Moves the reservation and the slot to a new admission, and leaves this one without them.
+    pub(crate) fn take(&mut self) -> Self {
+        Self {
+            slot: self.slot.take(),
+            active: self.active.take(),
+            clearances: std::mem::take(&mut self.clearances),
+            skipped: Tried::new(),
+            was_sent: Arc::clone(&self.was_sent),
+            early_usage: self.early_usage.take(),
+            prepaid: std::mem::take(&mut self.prepaid),
+            config: Arc::clone(&self.config),
+            rule: Arc::clone(&self.rule),
+            member: Arc::clone(&self.member),
+            ..*self
+        }
+    }
+
+    /// Ends the reservation if it is still open, and frees the request's slot.
+    pub(crate) fn close(&mut self) {
+        self.end_attempt(FinalAttempt::Yes);
+        self.slot = None;
+        self.clearances.clear();
     }
 
     /// Prepares an attempt at `candidate`, and returns whether the current reservation can be used for it. That
@@ -255,33 +273,6 @@ impl Admission {
         active.poll_funds(cx, &bill, stats)
     }
 
-    /// The budget that ran out during the response.
-    pub(crate) fn exhausted_budget(&self) -> ExhaustedBudget {
-        self.find_exhausted_budget().unwrap_or_default()
-    }
-
-    fn find_exhausted_budget(&self) -> Option<ExhaustedBudget> {
-        let ActiveReservation { account, growing, .. } = self.active.as_deref()?;
-        let growing = growing.as_ref()?;
-        let bucket = account.buckets.get(growing.exhausted_budget?)?;
-        let CompiledBudget { resource, budget, .. } = &*bucket.budget;
-        let now = Timestamp(clock::unix_ms());
-        // A window that lasts forever never refills.
-        let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
-        let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
-        Some(ExhaustedBudget {
-            budget: Some(resource.clone()),
-            refills_in,
-            has_timed_out: growing.has_timed_out,
-        })
-    }
-
-    /// The budget that set the output cap, if the response reached that cap.
-    pub(crate) fn capped_by(&self, counted: &MeteredUsage) -> Option<ExhaustedBudget> {
-        let active = self.active.as_ref()?;
-        active.reached_cap(counted.usage.output).then(|| self.exhausted_budget())
-    }
-
     /// The budgets that the response's headers report on. They can be kept until after the request is settled.
     pub(crate) fn budget_report(&self) -> Option<BudgetReport> {
         self.active.as_ref().map(|active| BudgetReport {
@@ -340,7 +331,7 @@ impl Admission {
     }
 
     /// Settles a request that got no response. Returns the cost of the attempts that the provider started on.
-    pub(crate) fn settle_unanswered(&mut self) -> Option<Amount> {
+    fn settle_unanswered(&mut self) -> Option<Amount> {
         self.end_attempt(FinalAttempt::Yes);
         self.cost_nano_usd
     }

@@ -82,6 +82,13 @@ impl Caller {
             .is_some_and(|request| request.headers.contains_key(http::header::AUTHORIZATION))
     }
 
+    /// Frees the client's credentials, which a response does not need.
+    pub(crate) fn forget_credentials(&mut self) {
+        self.claims = Value::Null;
+        self.token = String::new();
+        self.original = None;
+    }
+
     /// Without an identity, the client is anonymous.
     pub(crate) fn new(identity: Option<KeyRecord>) -> Self {
         let (consumer, api_key, allowed) = match identity {

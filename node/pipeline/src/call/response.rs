@@ -39,10 +39,6 @@ pub(crate) struct ModelResponse {
     /// It meters the body, and translates it if necessary.
     pub(crate) processor: Box<exchange::ResponseProcessor>,
     pub(crate) content: Content,
-    /// The deadline for the entire request.
-    pub(crate) deadline: Option<Instant>,
-    /// The max time between two chunks of a stream.
-    pub(crate) idle_timeout: Option<Duration>,
     /// The budget that truncated the response, if the response was assembled from a stream.
     pub(crate) truncated_by: Option<ExhaustedBudget>,
     /// The consumer whose share of the compute threads is used to parse a large body.
@@ -78,6 +74,8 @@ pub(crate) struct ClientLink {
     pub(crate) early_headers: SetOnce<HeaderMap>,
     /// The current attempt must run to its end even if the client disconnects.
     pub(crate) needs_final_usage: AtomicBool,
+    /// Set when the request body starts to go out. From then on, the provider may bill the attempt.
+    pub(crate) was_sent: Arc<AtomicBool>,
     /// The call's latest wait for provider capacity.
     queueing: Mutex<Option<Queueing>>,
     /// The client has disconnected, so no further attempt is made.
@@ -98,6 +96,23 @@ pub(crate) struct Queueing {
 }
 
 impl ClientLink {
+    /// `was_sent` is the flag of the call's admission.
+    pub(crate) fn new(was_sent: &Arc<AtomicBool>) -> Self {
+        Self {
+            early_headers: SetOnce::new(),
+            needs_final_usage: AtomicBool::new(false),
+            was_sent: Arc::clone(was_sent),
+            queueing: Mutex::default(),
+            is_gone: AtomicBool::new(false),
+            attempt: Mutex::default(),
+        }
+    }
+
+    /// Whether the provider will bill the current attempt, and only its response tells how much.
+    pub(crate) fn must_finish(&self) -> bool {
+        self.was_sent.load(Ordering::Relaxed) && self.needs_final_usage.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn begin_queueing(&self, queueing: Queueing) {
         *self.queueing() = Some(queueing);
     }

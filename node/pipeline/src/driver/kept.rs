@@ -8,14 +8,13 @@ use tollgate_history::kept::recorder::{NewTurn, Recorder};
 
 use super::{Authorized, State};
 use crate::refusal::Refusal;
+use crate::state::gateway::Gateway;
 use crate::state::objects::scope::Scope;
 
-impl State {
-    /// Begins to keep the call's turn, unless the client wants nothing stored.
-    pub(super) fn keep_turn(&self, turn: NewTurn, request_id: &str) -> Option<Recorder> {
-        let id = turns::id(self.gateway.member.node.id(), request_id);
-        Recorder::start(&self.gateway.history.kept, id, turn)
-    }
+/// Begins to keep a call's turn, unless the client wants nothing stored.
+pub(super) fn keep_turn(gateway: &Gateway, turn: NewTurn, request_id: &str) -> Option<Recorder> {
+    let id = turns::id(gateway.member.node.id(), request_id);
+    Recorder::start(&gateway.history.kept, id, turn)
 }
 
 impl Authorized {

@@ -1,7 +1,7 @@
 //! The driver: the only code that runs the steps, and the only way to a backend. Start reading here.
 //!
 //! ```text
-//! Call ─ Ingress::authorize ─▶ Authorized ─ admit ─▶ Admitted ─ call_model, proxy, account, … ─▶ response
+//! Call ─ Ingress::authorize ─▶ Authorized ─ admit ─▶ Admitted ─ call_model, proxy, … ─▶ Request, in the response
 //! ```
 //!
 //! Each value can only be made from the one before it, so a protocol that skips a step does not compile. [`Kind`] has
@@ -30,6 +30,7 @@ mod model_request;
 mod named;
 mod proxy;
 mod realtime;
+mod receipt;
 mod sample;
 mod session_guard;
 mod subrequests;
@@ -53,6 +54,7 @@ use crate::call::kind::Kind;
 use crate::call::plan::{Matched, Plan, Routed};
 use crate::call::{Call, CallContent, Ingress, choice};
 use crate::refusal::Refusal;
+use crate::request::Request;
 use crate::state::capacity::{Clearance, PickerHeaders};
 use crate::state::gateway::Gateway;
 use crate::steps::content::Recorder;
@@ -85,7 +87,7 @@ pub struct Admitted {
     admission: Admission,
 }
 
-/// What the steps know about a call. It is boxed once, and never moves.
+/// What the steps know about a call. It is boxed once.
 struct State {
     gateway: Arc<Gateway>,
     call: Call,
@@ -240,11 +242,20 @@ impl Authorized {
 impl Admitted {
     /// Responds to a call that has no tokens. It is charged as one request if a backend may have run it.
     pub async fn respond(
-        self,
+        mut self,
         response: Result<Response<Unmetered>, Refusal>,
         context: &mut RequestContext,
     ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
-        self.response_steps(context).apply(respond::unmetered(response, self.admission, context)).await
+        let steps = self.response_steps(context);
+        let response = match response {
+            Ok(response) => Ok(respond::unmetered(response, self.into_request(context))),
+            Err(refusal) => {
+                respond::record_refusal(&refusal, &mut self.admission);
+                drop(self);
+                Err(refusal)
+            }
+        };
+        steps.apply(response).await
     }
 
     /// Records that the call is being sent, for a protocol that sends it in several requests.
@@ -265,6 +276,12 @@ impl Admitted {
     /// The index of the candidate that the reservation is for.
     pub const fn candidate(&self) -> usize {
         self.admission.candidate
+    }
+
+    /// Releases the call's content, and returns what lasts until the response ends.
+    fn into_request(self, context: &mut RequestContext) -> Box<Request> {
+        let State { gateway, plan, .. } = *self.state;
+        Request::new(&gateway, plan, self.admission, context)
     }
 }
 

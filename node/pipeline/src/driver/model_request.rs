@@ -7,7 +7,6 @@
 //! A *hint* is an optional field that is left out if the server rejects it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use tollgate_api::endpoint::Endpoint;
@@ -22,6 +21,7 @@ use tollgate_upstream::cache_use::CacheWatch;
 use tollgate_upstream::rejected_hints::RequestKind;
 
 use super::attempts::{self, Exchange};
+use super::receipt::Receipt;
 use crate::billing::Admission;
 use crate::call::plan::Routed;
 use crate::call::response::ModelResponse;
@@ -30,7 +30,7 @@ use crate::refusal::Refusal;
 use crate::steps::retry::{Cause, Next, Remedy};
 use crate::steps::send::error::AttemptError;
 use crate::steps::send::failover::Failover;
-use crate::steps::send::{Addressed, Attempt, Tracking};
+use crate::steps::send::{Addressed, Answered, Attempt};
 use crate::steps::translate::{self, ClientRequest};
 
 /// A request body, and the changes that its backend has needed so far.
@@ -53,6 +53,7 @@ pub(super) struct ModelRequest<'a> {
 struct Subrequest<'a> {
     attempt: &'a Attempt<'a>,
     request: ModelRequest<'a>,
+    receipt: &'a mut Receipt,
 }
 
 impl<'a> ModelRequest<'a> {
@@ -87,14 +88,24 @@ impl<'a> ModelRequest<'a> {
     }
 
     /// Translates the request, unless it is kept in `unsent`, and sends it. Returns when the response has started.
-    pub(super) async fn send(&mut self, attempt: &Attempt<'_>) -> Result<ModelResponse, AttemptError> {
+    pub(super) async fn send(
+        &mut self,
+        attempt: &Attempt<'_>,
+        receipt: &mut Receipt,
+    ) -> Result<ModelResponse, AttemptError> {
         let upstream = self.upstream().ok_or_else(|| attempt.unreachable("its configuration is invalid"))?;
-        let addressed = match self.unsent.take() {
+        let mut addressed = match self.unsent.take() {
             Some(unsent) => *unsent,
             None => attempt.address(upstream, self.translate(attempt, upstream).await?).await?,
         };
-        // If the address fails and the backend has another, this leaves the request in `self.unsent`.
-        match attempt.request(addressed, &mut self.unsent).await {
+        let answered = match send_to_next_address(attempt, &mut addressed, receipt).await {
+            Err(error) if addressed.may_try_next_address(&error) => {
+                self.unsent = Some(Box::new(addressed));
+                return Err(AttemptError { remedy: Some(Remedy::Address), ..error });
+            }
+            answered => answered?,
+        };
+        match attempt.read(addressed, answered).await {
             Ok(mut response) => {
                 // Chat Completions worked where the requested API did not, so later calls go there directly. The
                 // compaction endpoint is an exception, because many servers lack it and have the rest of its API.
@@ -118,7 +129,7 @@ impl<'a> ModelRequest<'a> {
 
     /// Prepares the next request after `error`. `next` is the change that the attempt loop has chosen: a smaller output
     /// cap, omitting added fields or carried state, translating to Chat Completions, or another API key.
-    pub(super) fn amend(&mut self, next: Next, error: AttemptError, tracking: &Tracking) {
+    pub(super) fn amend(&mut self, next: Next, error: AttemptError, receipt: &mut Receipt) {
         if let Next::Cap(cap) = next {
             self.options.output_cap = Some(cap);
         } else if let (Next::FewerFields, Some(Remedy::FewerFields(rejected))) = (next, error.remedy) {
@@ -134,7 +145,7 @@ impl<'a> ModelRequest<'a> {
             // if this error is returned later.
             self.unknown_path = Some(Box::new(AttemptError { remedy: None, ..error }));
         } else if next == Next::Key {
-            tracking.key_retries.fetch_add(1, Ordering::Relaxed);
+            receipt.key_retries += 1;
         }
     }
 
@@ -226,6 +237,24 @@ impl<'a> ModelRequest<'a> {
     }
 }
 
+/// Sends the request to its next address, and waits for the response headers.
+async fn send_to_next_address<'u>(
+    attempt: &Attempt<'_>,
+    addressed: &mut Addressed<'u>,
+    receipt: &mut Receipt,
+) -> Result<Answered<'u>, AttemptError> {
+    let endpoint = addressed.next_endpoint().ok_or_else(|| attempt.unreachable("it has no address"))?;
+    receipt.address = Some(endpoint.monitor.id());
+    let signed = attempt.sign(addressed, endpoint).await?;
+    receipt.delivery.key = signed.key_number();
+    let answered = attempt.send(signed).await?;
+    receipt.delivery.has_spilled = answered.has_spilled();
+    if receipt.upstream_request_id.is_none() {
+        receipt.upstream_request_id = answered.request_id();
+    }
+    Ok(answered)
+}
+
 impl Attempt<'_> {
     /// The key under which rejected hints are remembered. The backend rejects the same hints for requests of one kind.
     fn request_kind(&self) -> RequestKind<'_> {
@@ -238,9 +267,14 @@ impl Attempt<'_> {
     }
 
     /// Sends `body` to this attempt's backend, with its other keys and addresses if needed.
-    pub(super) async fn send_subrequest(&self, body: &Bytes) -> Result<ModelResponse, AttemptError> {
+    pub(super) async fn send_subrequest(
+        &self,
+        body: &Bytes,
+        receipt: &mut Receipt,
+    ) -> Result<ModelResponse, AttemptError> {
         let Failover { routed, index, .. } = *self.failover;
-        let mut subrequest = Subrequest { attempt: self, request: ModelRequest::new(routed, index, body) };
+        let mut subrequest =
+            Subrequest { attempt: self, request: ModelRequest::new(routed, index, body), receipt };
         attempts::run(&mut subrequest, self.failover.for_subrequest())
             .await
             .map_err(AttemptError::of_subrequest)
@@ -251,11 +285,11 @@ impl Exchange for Subrequest<'_> {
     type Output = ModelResponse;
 
     async fn send(&mut self, _: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
-        self.request.send(self.attempt).await
+        self.request.send(self.attempt, self.receipt).await
     }
 
     fn amend(&mut self, next: Next, error: AttemptError) {
-        self.request.amend(next, error, self.attempt.tracking);
+        self.request.amend(next, error, self.receipt);
     }
 
     /// The attempt that the subrequest belongs to is charged as a whole.

@@ -38,7 +38,6 @@ use crate::refusal::Refusal;
 use crate::state::objects::scope::Scope;
 use crate::steps::admit;
 use crate::steps::send::websocket::ProviderSocket;
-use crate::steps::settle::SettlementGuard;
 
 /// The max time for a write to the provider.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -172,13 +171,14 @@ impl RealtimeLink {
         if scarce_budget.is_some() {
             turn.0.call.peek.output_cap = Some(MAX_CAP);
         }
-        let Admitted { state, mut admission } = turn.admit(context).await?;
+        let mut admitted = turn.admit(context).await?;
+        let Admitted { state, admission } = &mut admitted;
         admission.delivery = self.delivery;
         if let Some(budget) = scarce_budget {
             admission.cap_at_reserved_output(budget);
         }
         context.begin_attempt(&state.plan.rule, index, state.call.model.name());
-        Ok(RealtimeTurn { settlement: SettlementGuard::new(admission, None, context.take()) })
+        Ok(RealtimeTurn { request: admitted.into_request(context) })
     }
 
     /// Charges usage that could not be admitted, and logs it with `context`. The budgets are those of the latest

@@ -12,11 +12,12 @@ use tollgate_api::exchange;
 use tollgate_ratelimit::Usage;
 use tollgate_runtime::compute::Effort;
 
+use super::receipt::{Receipt, Receipts};
 use crate::billing::meter;
 use crate::call::response::{Content, ModelResponse};
 use crate::refusal::Refusal;
 use crate::steps::retry::Cause;
-use crate::steps::send::error::AttemptError;
+use crate::steps::send::error::{AttemptError, Reported};
 use crate::steps::send::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
 
 /// High enough to hide the latency of a call, and low enough to stay within a provider's rate limits.
@@ -39,16 +40,19 @@ impl Attempt<'_> {
     ///
     /// After a failure no more subrequests are sent. In-flight subrequests are read to the end, because they must be
     /// charged.
-    pub(crate) async fn call_in_subrequests(
+    pub(super) async fn call_in_subrequests(
         &self,
         subrequests: &[Bytes],
+        receipt: &mut Receipt,
     ) -> Result<ModelResponse, AttemptError> {
-        let send = |(index, subrequest)| async move { (index, self.call_subrequest(subrequest).await) };
-        let mut unsent = subrequests.iter().enumerate();
+        let mut receipts = Receipts::new(receipt, subrequests.len());
+        let mut unsent = Vec::from_iter(subrequests.iter().zip(&mut receipts.parts).enumerate()).into_iter();
+        let send =
+            |(index, (body, receipt))| async move { (index, self.call_subrequest(body, receipt).await) };
         let mut in_flight: FuturesUnordered<_> =
             unsent.by_ref().take(MAX_CONCURRENT_SUBREQUESTS).map(send).collect();
         let mut responses = Vec::with_capacity(subrequests.len());
-        // The joined response gets the status, headers and timeouts of the subrequest that arrives first.
+        // The joined response gets the status and headers of the subrequest that arrives first.
         let mut first_head = None;
         let mut failure = None;
         let mut total_bytes = 0;
@@ -56,9 +60,9 @@ impl Attempt<'_> {
             match result {
                 Ok((response, body)) => {
                     total_bytes += body.len();
-                    let ModelResponse { processor, status, headers, deadline, idle_timeout, .. } = response;
+                    let ModelResponse { processor, status, headers, .. } = response;
                     responses.push(SubrequestResponse { index, processor: *processor, body });
-                    first_head.get_or_insert((status, headers, deadline, idle_timeout));
+                    first_head.get_or_insert((status, headers));
                 }
                 Err(error) => {
                     failure.get_or_insert(error);
@@ -74,7 +78,10 @@ impl Attempt<'_> {
 
         responses.sort_by_key(|response| response.index);
         let spent = total_usage(&responses, subrequests);
-        let with_spent = |error| AttemptError { spent: spent.map(Box::new), ..error };
+        let with_spent = |error| match spent {
+            Some(usage) => AttemptError { reported: Some(Box::new(Reported::Usage(usage))), ..error },
+            None => error,
+        };
         if let Some(error) = failure {
             return Err(with_spent(error));
         }
@@ -84,8 +91,7 @@ impl Attempt<'_> {
         let join = move || exchange::join(&responses);
         let joined = self.call.memory.owner().run_sized(Effort::Parse, total_bytes, join).await;
         let (processor, body) = joined.map_err(|error| with_spent(self.join_error(&error.message)))?;
-        let (status, mut headers, deadline, idle_timeout) =
-            first_head.ok_or_else(|| self.join_error("the batch is empty"))?;
+        let (status, mut headers) = first_head.ok_or_else(|| self.join_error("the batch is empty"))?;
         headers.insert(header::CONTENT_TYPE, JSON);
         let content = Content::Complete(vec![body]);
         Ok(ModelResponse {
@@ -93,8 +99,6 @@ impl Attempt<'_> {
             headers,
             processor: Box::new(processor),
             content,
-            deadline,
-            idle_timeout,
             owner: self.call.memory.owner(),
             truncated_by: None,
             key: None,
@@ -103,8 +107,12 @@ impl Attempt<'_> {
     }
 
     /// Sends one subrequest and reads its complete response.
-    async fn call_subrequest(&self, subrequest: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
-        let mut response = self.send_subrequest(subrequest).await?;
+    async fn call_subrequest(
+        &self,
+        subrequest: &Bytes,
+        receipt: &mut Receipt,
+    ) -> Result<(ModelResponse, Bytes), AttemptError> {
+        let mut response = self.send_subrequest(subrequest, receipt).await?;
         let content = std::mem::replace(&mut response.content, Content::Complete(Vec::new()));
         let (mut chunks, rest) = match content {
             Content::Complete(chunks) => (chunks, None),

@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::{bound, exchange};
 
+use super::receipt::Receipt;
 use crate::call::CallContent;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
@@ -18,7 +19,7 @@ use crate::call::response::{ClientLink, Content, ModelResponse};
 use crate::refusal::Refusal;
 use crate::steps::send::error::AttemptError;
 use crate::steps::send::failover::Failover;
-use crate::steps::send::{Attempt, Tracking};
+use crate::steps::send::{Attempt, Steering};
 
 const ESTIMATED_HEADER: HeaderName = HeaderName::from_static("x-tollgate-estimated");
 
@@ -49,11 +50,13 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
         let tried = routed.plan.rule.candidates.iter().map(|_| true).collect();
         let client = ClientLink::default();
         let failover = Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried);
-        let tracking = Tracking::default();
         // The request ID is empty, because no client sees this response or its error.
-        let attempt = Attempt::new(&failover, counting_endpoint, "", &tracking);
-        let response =
-            tokio::time::timeout(COUNT_TIMEOUT, attempt.send_subrequest(&call.body)).await.ok()?.ok()?;
+        let attempt = Attempt::new(&failover, counting_endpoint, "", Steering::default());
+        let mut receipt = Receipt::default();
+        let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_subrequest(&call.body, &mut receipt))
+            .await
+            .ok()?
+            .ok()?;
 
         let Content::Complete(body) = response.content else { return None };
         let count: serde_json::Value = serde_json::from_slice(&body.concat()).ok()?;
@@ -63,8 +66,8 @@ pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_,
 
 impl Attempt<'_> {
     /// Serves a client's counting request with the backend's count, or with a local estimate if it cannot count.
-    pub(crate) async fn count_tokens(&self) -> Result<ModelResponse, AttemptError> {
-        match self.send_subrequest(&self.call.body).await {
+    pub(super) async fn count_tokens(&self, receipt: &mut Receipt) -> Result<ModelResponse, AttemptError> {
+        match self.send_subrequest(&self.call.body, receipt).await {
             Err(failure) if self.cannot_count(&failure.refusal) => self.estimate_tokens().await,
             result => result,
         }
@@ -98,8 +101,6 @@ impl Attempt<'_> {
             headers,
             processor: Box::new(processor),
             content: Content::Complete(vec![body]),
-            deadline: self.tracking.deadline,
-            idle_timeout: None,
             owner: memory.owner(),
             truncated_by: None,
             key: None,

@@ -1,8 +1,7 @@
 //! Settle: charges a call and records it when its response ends, for any reason.
 //!
-//! `SettlementGuard` holds the request's reservation while the response is sent, and settles it once. A model response
-//! is *metered*: `Metered` tracks its token usage and timing, and reports its outcome to the backend's health. A
-//! response without tokens, such as that of a tool call, is *unmetered*.
+//! A model response is *metered*: `Metered` tracks its token usage and timing, and reports its outcome to the backend's
+//! health. A response without tokens, such as that of a tool call, is *unmetered*.
 
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -16,50 +15,20 @@ use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::provider_error::ProviderError;
 use tollgate_telemetry::timing::OutputTiming;
 
-use crate::billing::{Admission, AttemptState, Funds};
+use crate::billing::{AttemptState, Funds};
 use crate::call::MAX_MODEL_BYTES;
 use crate::call::response::{ModelResponse, is_server_fault};
 use crate::refusal::Refusal;
+use crate::request::Request;
 
-/// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
-/// usage so far.
-pub(crate) struct SettlementGuard {
-    pub(crate) admission: Option<Admission>,
-    /// Takes over the reservation if the provider continues the response in the background.
-    pub(crate) handover: Option<Handover>,
-    pub(crate) context: RequestContext,
-}
-
-impl Drop for SettlementGuard {
-    /// Settles an unmetered request. A metered one has been settled by `finish` before, so this does nothing for it.
-    fn drop(&mut self) {
-        self.finish_unmetered();
-    }
-}
-
-/// Takes the reservation of an unfinished response, with its stats so far.
-pub(crate) type Handover = Box<dyn FnOnce(Admission, ResponseStats, &RequestContext) + Send + Sync>;
-
-impl SettlementGuard {
-    pub(crate) const fn new(
-        admission: Admission,
-        handover: Option<Handover>,
-        context: RequestContext,
-    ) -> Self {
-        Self { admission: Some(admission), handover, context }
-    }
-
-    /// Settles a request that has no tokens. Later calls do nothing.
-    pub(crate) fn finish_unmetered(&mut self) {
-        if let Some(mut admission) = self.admission.take() {
-            self.context.cost_nano_usd = admission.settle_unmetered().or(self.context.cost_nano_usd);
-        }
-    }
-
+impl Request {
     /// Settles a tool call as soon as `charge` is known, before its stream ends. Otherwise its quota would look merely
     /// reserved, and other requests would wait for it instead of being refused at once.
     pub(crate) fn decide(&mut self, charge: Charge) {
-        let Some(admission) = &mut self.admission else { return };
+        if self.is_settled {
+            return;
+        }
+        let admission = &mut self.admission;
         if let Charge::Waived(state) = charge {
             admission.fail_attempt(state);
         }
@@ -69,22 +38,11 @@ impl SettlementGuard {
         }
     }
 
-    /// The request context, for recording the rest of the response.
-    pub(crate) fn context(&mut self) -> &mut RequestContext {
-        &mut self.context
-    }
-
-    /// The reservation, unless the request is settled.
-    pub(crate) const fn admission(&self) -> Option<&Admission> {
-        self.admission.as_ref()
-    }
-
     /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
     pub(crate) fn poll_funds(&mut self, cx: &mut Context<'_>, metered: &Metered) -> Poll<Funds> {
-        let Some(admission) = &mut self.admission else { return Poll::Ready(Funds::Available) };
-        let funds = admission.poll_funds(cx, metered.response.processor.stats());
+        let funds = self.admission.poll_funds(cx, metered.response.processor.stats());
         if funds == Poll::Ready(Funds::Exhausted) {
-            self.context.record_truncation(admission.exhausted_budget());
+            self.context.record_truncation(self.admission.exhausted_budget());
         }
         funds
     }
@@ -92,32 +50,37 @@ impl SettlementGuard {
     /// Ready when the node's drain timeout has expired, so that the response must end. Records the timeout as the
     /// request's outcome, and returns the end reason.
     pub(crate) fn poll_drain_timeout(&mut self, cx: &mut Context<'_>) -> Poll<EndReason> {
-        let Some(admission) = &mut self.admission else { return Poll::Pending };
-        ready!(admission.drain_timeout.poll_set(cx));
+        if self.is_settled {
+            return Poll::Pending;
+        }
+        ready!(self.drain_timeout.poll_set(cx));
         Refusal::Draining.record(&mut self.context);
         Poll::Ready(self.context.end)
     }
 
     /// Settles the reservation with the metered usage. Later calls do nothing. Returns the settlement's journal write,
     /// for which the end of the response should wait.
-    pub(crate) fn finish(&mut self, metered: &Metered) -> Option<PendingWrite> {
-        metered.report_end(self.context.end);
-        self.finish_with(metered.response.processor.stats(), metered.timing)
+    pub(crate) fn settle(&mut self, metered: &Metered) -> Option<PendingWrite> {
+        metered.report_end(self.context.end, self.deadline());
+        self.settle_with(metered.response.processor.stats(), metered.timing)
     }
 
-    /// Like `finish`, for a response that is not an HTTP body.
-    pub(crate) fn finish_with(
+    /// Like `settle`, for a response that is not an HTTP body.
+    pub(crate) fn settle_with(
         &mut self,
         stats: &ResponseStats,
         timing: OutputTiming,
     ) -> Option<PendingWrite> {
-        let mut admission = self.admission.take()?;
+        if std::mem::replace(&mut self.is_settled, true) {
+            return None;
+        }
+        let admission = &mut self.admission;
         if let Some(handover) = self.handover.take()
             && stats.in_background
         {
             // The response is charged later, so this record has only the cost of earlier attempts.
             self.context.cost_nano_usd = admission.take_cost();
-            handover(admission, stats.clone(), &self.context);
+            handover(admission.take(), stats.clone(), &self.context);
             return None;
         }
 
@@ -127,7 +90,7 @@ impl SettlementGuard {
         let capped_by = if is_complete { admission.capped_by(&counted) } else { None };
         let (cost, write) = admission.settle(&mut counted, stats, timing).unwrap_or_default();
         self.context.cost_nano_usd = cost;
-        drop(admission);
+        admission.close();
         if let Some(exhausted) = capped_by {
             self.context.record_truncation(exhausted);
         }
@@ -207,12 +170,12 @@ impl Metered {
     }
 
     /// Tells the backend's health how the response has ended.
-    fn report_end(&self, end: EndReason) {
+    fn report_end(&self, end: EndReason, deadline: Option<Instant>) {
         let Some(guards) = &self.response.guards else { return };
         let stats = self.response.processor.stats();
         // A timeout at the rule's deadline is not a stall, because the deadline also ends a long but healthy response.
-        let has_stalled = end == EndReason::TimedOut
-            && self.response.deadline.is_none_or(|deadline| Instant::now() < deadline);
+        let has_stalled =
+            end == EndReason::TimedOut && deadline.is_none_or(|deadline| Instant::now() < deadline);
         let has_broken =
             has_stalled || matches!(end, EndReason::UpstreamClosed | EndReason::UpstreamMalformed);
         let outcome = match stats.failure.as_deref() {

@@ -15,7 +15,7 @@ use crate::call::preference;
 use crate::refusal::Refusal;
 use crate::state::limits::RateLimited;
 use crate::steps::retry::Cause;
-use crate::steps::send::error::AttemptError;
+use crate::steps::send::error::{AttemptError, Reported};
 
 /// The upper limit of the delay after a 429. No queue lets a request wait this long, so it would be refused.
 const MAX_DELAY: Duration = Duration::from_hours(24);
@@ -69,13 +69,7 @@ impl ModelCall<'_> {
         if let Refusal::Upstream { headers, .. } = &error.refusal {
             self.observe(headers);
         }
-        let rate_limited =
-            self.attempt.as_ref().and_then(|(_, tracking)| tracking.rate_limited.get().copied());
-        let Some(rate_limited) = rate_limited else { return error };
-        // An attempt that is charged for usage does not count as throttled.
-        if error.spent.is_some() {
-            return error;
-        }
+        let Some(&Reported::RateLimit(rate_limited)) = error.reported.as_deref() else { return error };
 
         let mut may_wait = false;
         for clearance in &mut self.admission.clearances {

@@ -13,11 +13,11 @@ use tollgate_api::exchange::ResponseStats;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
 
-use crate::billing::{Admission, AttemptState};
+use crate::billing::AttemptState;
 use crate::call::Call;
 use crate::jobs::unreserved::Payer;
+use crate::request::Request;
 use crate::state::gateway::Gateway;
-use crate::steps::settle::SettlementGuard;
 
 /// The highest numeric `max_output_tokens` that the API accepts. Its default, `inf`, is the model's maximum, which can
 /// be higher (`openai`, `realtime_session_create_request.py`).
@@ -44,17 +44,17 @@ impl TurnSize {
 
 /// An admitted response. If it is dropped after `start`, an estimate is charged.
 pub struct RealtimeTurn {
-    pub(super) settlement: SettlementGuard,
+    pub(super) request: Box<Request>,
 }
 
 impl RealtimeTurn {
     /// Records that the provider has the request. Returns the `max_output_tokens` to send, or `None` if no cap is
     /// needed.
     pub fn start(&mut self, size: TurnSize) -> Option<u64> {
-        let context = self.settlement.context();
+        let context = &mut self.request.context;
         context.started = Instant::now();
         context.status = StatusCode::OK;
-        let admission = self.settlement.admission.as_mut()?;
+        let admission = &mut self.request.admission;
         admission.start_attempt();
         let reserved = admission.reserved_output()?;
         // The reserved length can be sent if the API accepts it, or if the client has set a limit itself.
@@ -67,51 +67,49 @@ impl RealtimeTurn {
     }
 
     pub const fn context(&self) -> &RequestContext {
-        &self.settlement.context
+        &self.request.context
     }
 
     pub fn context_mut(&mut self) -> &mut RequestContext {
-        self.settlement.context()
+        &mut self.request.context
     }
 
     /// The budgets and the ledger row that this turn is charged to. If the provider starts a response by itself and
     /// that response cannot be admitted, it is charged to them too.
     pub fn payer(&self, gateway: &Arc<Gateway>) -> Option<Payer> {
-        Payer::of(gateway, self.settlement.admission()?, self.context())
+        Payer::of(gateway, &self.request.admission, self.context())
     }
 
     /// Releases a reservation that was never used.
     pub fn release(mut self) {
         // Dropping `self` releases the reservation. Discarding the context keeps the turn out of the log.
-        self.settlement.context().take().discard();
+        self.request.context.take().discard();
     }
 
     /// Ends a turn for which the provider created no response. It costs nothing, and is settled and logged when `self`
     /// is dropped.
     pub fn reject(mut self) {
-        if let Some(admission) = &mut self.settlement.admission {
-            admission.fail_attempt(AttemptState::Rejected);
-        }
-        let context = self.settlement.context();
+        self.request.admission.fail_attempt(AttemptState::Rejected);
+        let context = &mut self.request.context;
         context.status = StatusCode::BAD_REQUEST;
         context.end = EndReason::Refused("upstream_error");
     }
 
     /// Records that the response is cancelled because it has reached its reservation.
     pub fn record_truncation(&mut self) {
-        let exhausted = self.settlement.admission().map_or_default(Admission::exhausted_budget);
-        self.settlement.context().record_truncation(exhausted);
+        let exhausted = self.request.admission.exhausted_budget();
+        self.request.context.record_truncation(exhausted);
     }
 
     /// Charges the response.
     pub fn settle(mut self, stats: &ResponseStats, timing: OutputTiming, end: EndReason) {
-        let context = self.settlement.context();
+        let context = &mut self.request.context;
         if context.end != EndReason::Truncated {
             context.end = end;
         }
         // With `is_abandoned` set, settlement would replace `Truncated` with `ClientGone`. The flag is not needed here,
         // because `end` already says whether the client has left.
         context.is_abandoned = false;
-        self.settlement.finish_with(stats, timing);
+        self.request.settle_with(stats, timing);
     }
 }

@@ -2,7 +2,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use http::Response;
@@ -12,9 +11,24 @@ use super::ResponseBody;
 use crate::call::response::ClientLink;
 use crate::detach::detach;
 use crate::refusal::Refusal;
+use crate::request::Request;
 
-/// The result of the attempt loop, which also gives the request's context back.
-pub(crate) type Outcome = (Result<Response<ResponseBody>, Refusal>, RequestContext);
+/// The result of the attempt loop. A response owns its request.
+pub(crate) type Outcome = Result<Response<ResponseBody>, Failed>;
+
+/// A request that has no response, and is not recorded yet.
+pub(crate) struct Failed {
+    pub(crate) refusal: Refusal,
+    pub(crate) request: Box<Request>,
+}
+
+impl Failed {
+    /// Settles the request, and gives its context back to the protocol, which records and renders the refusal.
+    pub(crate) fn give_back(self, context: &mut RequestContext) -> Refusal {
+        *context = self.request.into_context();
+        self.refusal
+    }
+}
 
 /// The attempt loop of a model call, as a future. If the client disconnects while the provider generates a response
 /// that will be billed in full, the future continues in the background.
@@ -22,8 +36,6 @@ pub(crate) struct Forwarding {
     /// None once it has finished.
     pub(crate) future: Option<Pin<Box<dyn Future<Output = Outcome> + Send>>>,
     pub(crate) client: Arc<ClientLink>,
-    /// Whether the request has been sent to a provider.
-    pub(crate) was_sent: Arc<AtomicBool>,
 }
 
 impl Future for Forwarding {
@@ -41,9 +53,7 @@ impl Drop for Forwarding {
     fn drop(&mut self) {
         let Some(future) = self.future.take() else { return };
         self.client.report_departure();
-        let is_billed =
-            self.was_sent.load(Ordering::Relaxed) && self.client.needs_final_usage.load(Ordering::Relaxed);
-        if is_billed && !std::thread::panicking() {
+        if self.client.must_finish() && !std::thread::panicking() {
             self.client.leave();
             // Dropping the response reads the rest of its body.
             detach(async move { drop(future.await) });

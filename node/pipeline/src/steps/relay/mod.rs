@@ -37,12 +37,12 @@ use tollgate_runtime::compute::{ComputePermit, Effort};
 use tollgate_telemetry::context::EndReason;
 use tollgate_upstream::response::UpstreamResponse;
 
-use crate::billing::{Admission, Funds, meter};
+use crate::billing::{Funds, meter};
 use crate::call::timeouts::Timeouts;
 use crate::detach::detach;
 use crate::refusal::Refusal;
+use crate::request::Request;
 use crate::steps::settle::Metered;
-use crate::steps::settle::SettlementGuard;
 use coalesce::Coalescer;
 use filter::FilteredBody;
 use keep_alive::KeepAlive;
@@ -72,7 +72,7 @@ pub struct ModelStream {
     buffer: Coalescer,
     upstream: UpstreamResponse,
     metered: Metered,
-    settlement: SettlementGuard,
+    request: Box<Request>,
     /// The journal write of the settlement, while it is pending. The last chunks wait for it, so that a client never
     /// has a complete response that is not recorded.
     unwritten: Option<PendingWrite>,
@@ -131,10 +131,10 @@ impl ModelStream {
         chunks: Vec<Bytes>,
         upstream: UpstreamResponse,
         metered: Metered,
-        settlement: SettlementGuard,
+        request: Box<Request>,
     ) -> Self {
         let timeouts =
-            Timeouts::new(metered.response.deadline, metered.response.idle_timeout, Instant::now());
+            Timeouts::new(request.deadline(), request.plan.rule.stream_idle_timeout, Instant::now());
         let mut stream = Self {
             read_bytes: chunks.iter().map(Bytes::len).sum(),
             unparsed: None,
@@ -142,7 +142,7 @@ impl ModelStream {
             keep_alive: metered.response.processor.client_stream().map(KeepAlive::new),
             upstream,
             metered,
-            settlement,
+            request,
             unwritten: None,
             state: State::Streaming,
             timeouts,
@@ -179,7 +179,7 @@ impl ModelStream {
                 self.unwritten = None;
             }
             if let Some(chunk) = self.buffer.pop() {
-                self.settlement.context().reply_bytes += chunk.len() as u64;
+                self.request.context.reply_bytes += chunk.len() as u64;
                 return Poll::Ready(Some(Ok(Frame::data(chunk))));
             }
             match self.state {
@@ -192,11 +192,11 @@ impl ModelStream {
                 State::Aborted => return Poll::Ready(Some(Err(ResponseAborted))),
                 State::Streaming => {}
             }
-            if let Poll::Ready(end) = self.settlement.poll_drain_timeout(cx) {
+            if let Poll::Ready(end) = self.request.poll_drain_timeout(cx) {
                 self.fail(end, &Refusal::Draining.into_error());
                 continue;
             }
-            let frame = match self.settlement.poll_funds(cx, &self.metered) {
+            let frame = match self.request.poll_funds(cx, &self.metered) {
                 Poll::Ready(Funds::Available) => {
                     let frame = Pin::new(&mut self.upstream).poll_frame(cx);
                     self.silent_since =
@@ -292,10 +292,10 @@ impl ModelStream {
     /// Ends the response normally, and settles it.
     fn complete(&mut self) {
         self.state = State::Ended;
-        self.settlement.context().end = EndReason::Complete;
-        self.unwritten = self.settlement.finish(&self.metered);
+        self.request.context.end = EndReason::Complete;
+        self.unwritten = self.request.settle(&self.metered);
         // Settling changes the end reason to `Truncated` if the response reached a length limit that a budget had set.
-        if self.settlement.context().end == EndReason::Truncated {
+        if self.request.context.end == EndReason::Truncated {
             self.write_truncation_comment();
             self.buffer.extend(self.scratch.drain(..));
         }
@@ -306,7 +306,7 @@ impl ModelStream {
     /// request context. SDKs ignore it, but it is visible in the raw stream.
     fn write_truncation_comment(&mut self) {
         if self.metered.response.processor.client_stream().is_some_and(ClientStream::allows_comments) {
-            self.scratch.push(Bytes::from(format!(": {}\n\n", self.settlement.context().client_message)));
+            self.scratch.push(Bytes::from(format!(": {}\n\n", self.request.context.client_message)));
         }
     }
 
@@ -316,9 +316,9 @@ impl ModelStream {
         self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
                 let stats = self.metered.response.processor.stats();
-                let counted = self.settlement.admission().map(|admission| admission.count(stats));
+                let counted = self.request.admission.count(stats);
                 self.write_truncation_comment();
-                let usage = meter::to_api_usage(counted.map_or_default(|counted| counted.usage));
+                let usage = meter::to_api_usage(counted.usage);
                 self.metered.response.processor.truncate(&usage, &mut self.scratch);
                 self.buffer.extend(self.scratch.drain(..));
                 State::Ended
@@ -326,14 +326,14 @@ impl ModelStream {
             Mode::Pass | Mode::Collect | Mode::Gather => State::Aborting,
         };
         self.buffer.close();
-        self.unwritten = self.settlement.finish(&self.metered);
+        self.unwritten = self.request.settle(&self.metered);
     }
 
     /// Ends a failed response with an error event if the client's protocol has one, and aborts it otherwise.
     fn fail(&mut self, end: EndReason, error: &ApiError) {
         self.state = match self.metered.response.processor.mode() {
             Mode::Stream => {
-                let request_id = self.settlement.context().request_id().to_owned();
+                let request_id = self.request.context.request_id().to_owned();
                 self.metered.response.processor.fail(error, &request_id, &mut self.scratch);
                 self.buffer.extend(self.scratch.drain(..));
                 State::Ended
@@ -341,8 +341,8 @@ impl ModelStream {
             Mode::Pass | Mode::Collect | Mode::Gather => State::Aborting,
         };
         self.buffer.close();
-        self.settlement.context().end = end;
-        self.unwritten = self.settlement.finish(&self.metered);
+        self.request.context.end = end;
+        self.unwritten = self.request.settle(&self.metered);
     }
 }
 
@@ -353,7 +353,7 @@ impl Drop for ModelStream {
             let _nobody_reads_the_response = self.metered.response.processor.finish(&mut self.scratch);
         }
         // Settles the request if the client disconnected. Does nothing if it is already settled.
-        self.settlement.finish(&self.metered);
+        self.request.settle(&self.metered);
     }
 }
 
@@ -365,9 +365,9 @@ impl Drop for ResponseBody {
         }
         // If the client has left but the final usage is still needed, a background task reads the rest. `is_detached`
         // keeps that task's own drop from starting another.
-        if stream.settlement.admission().is_some_and(Admission::needs_final_usage) && !stream.is_detached {
+        if stream.request.admission.needs_final_usage() && !stream.is_detached {
             stream.is_detached = true;
-            stream.settlement.context().is_abandoned = true;
+            stream.request.context.is_abandoned = true;
             let mut body = std::mem::replace(self, Self::from_chunks(Vec::new()));
             detach(async move { while let Some(Ok(_)) = body.frame().await {} });
         }

@@ -1,7 +1,7 @@
 //! Builds the client's response from the upstream's.
 //!
-//! A body that is already complete is settled here. Otherwise the body owns the `SettlementGuard`, and settles the
-//! request when it ends or the client disconnects.
+//! A body that is already complete is settled here. Otherwise the body owns the `Request`, and settles it
+//! when it ends or the client disconnects.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use tollgate_cluster::wallet::PendingWrite;
@@ -14,7 +14,8 @@ use crate::billing::{Admission, AttemptState, Charged};
 use crate::call::headers::response_headers;
 use crate::call::response::{Content, ModelResponse};
 use crate::refusal::Refusal;
-use crate::steps::settle::{self, Charge, Handover, SettlementGuard};
+use crate::request::Request;
+use crate::steps::settle::{self, Charge};
 
 /// The cost of the request, in US dollars.
 const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
@@ -30,42 +31,35 @@ pub(crate) struct Relayed {
 
 /// Builds the client's response to a model call. The request is settled when the body is complete. If it already is,
 /// the response must wait for `unwritten`.
-/// `handover` takes over the reservation if the provider continues the response in the background.
-pub(crate) fn when_done(
-    response: ModelResponse,
-    admission: Admission,
-    handover: Option<Handover>,
-    context: &mut RequestContext,
-) -> Relayed {
+pub(crate) fn when_done(response: ModelResponse, mut request: Box<Request>) -> Relayed {
     let mut metered = settle::observe(response);
     let status = metered.response.status;
     // Drop the upstream's headers early: each value keeps the whole read buffer alive.
     let upstream = std::mem::take(&mut metered.response.headers);
     let mut headers = response_headers(&upstream, metered.response.processor.mode());
-    let report = admission.budget_report();
-    let dialect = context.dialect();
+    let report = request.admission.budget_report();
+    let dialect = request.context.dialect();
     // Whether the request is settled before the budget headers are written. A stream is not.
     let mut charged = Charged::No;
     drop(upstream);
-    context.status = status;
-    // The request's context moves into the guard, which records it when the response ends.
-    let mut settlement = SettlementGuard::new(admission, handover, context.take());
+    request.context.status = status;
+    request.plan.caller.forget_credentials();
 
     let mut unwritten = None;
     let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
         Content::Complete(chunks) => {
-            settlement.context.end = EndReason::Complete;
+            request.context.end = EndReason::Complete;
             if let Some(exhausted) = metered.response.truncated_by.take() {
-                settlement.context.record_truncation(exhausted);
+                request.context.record_truncation(exhausted);
             }
-            settlement.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-            unwritten = settlement.finish(&metered);
-            write_cost_headers(&settlement.context, &mut headers);
+            request.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+            unwritten = request.settle(&metered);
+            write_cost_headers(&request.context, &mut headers);
             charged = Charged::Yes;
             ResponseBody::from_chunks(chunks)
         }
         Content::Streaming(chunks, upstream) => {
-            ResponseBody::streaming(ModelStream::new(chunks, upstream, metered, settlement))
+            ResponseBody::streaming(ModelStream::new(chunks, upstream, metered, request))
         }
     };
     if let Some(report) = report {
@@ -77,50 +71,43 @@ pub(crate) fn when_done(
     Relayed { response, unwritten }
 }
 
+/// Records that an HTTPRoute request or an MCP message got no response. A request that the upstream may have run is
+/// charged, unless the connection broke before a response. Any other counts only toward request limits.
+pub(crate) fn record_refusal(refusal: &Refusal, admission: &mut Admission) {
+    let is_free = matches!(
+        refusal,
+        Refusal::Unreachable { .. }
+            | Refusal::Interrupted { .. }
+            | Refusal::NoEndpoint { .. }
+            | Refusal::CredentialRejected { .. }
+    );
+    if is_free || !admission.was_received() {
+        admission.fail_attempt(AttemptState::Rejected);
+    }
+}
+
 /// Like `when_done`, for an HTTPRoute request or an MCP message, which counts as one request without tokens.
-pub(crate) fn unmetered(
-    forwarded: Result<Response<Unmetered>, Refusal>,
-    mut admission: Admission,
-    context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
-    let response = match forwarded {
-        Ok(response) => response,
-        Err(refusal) => {
-            // A request that the upstream may have run is charged, unless the connection broke before a response. Any
-            // other counts only toward request limits.
-            let is_free = matches!(
-                refusal,
-                Refusal::Unreachable { .. }
-                    | Refusal::Interrupted { .. }
-                    | Refusal::NoEndpoint { .. }
-                    | Refusal::CredentialRejected { .. }
-            );
-            if is_free || !admission.was_received() {
-                admission.fail_attempt(AttemptState::Rejected);
-            }
-            return Err(refusal);
-        }
-    };
-    context.status = response.status();
-    let mut settlement = SettlementGuard::new(admission, None, context.take());
+pub(crate) fn unmetered(response: Response<Unmetered>, mut request: Box<Request>) -> Response<ResponseBody> {
+    request.context.status = response.status();
+    request.plan.caller.forget_credentials();
     // An MCP stream decides later whether its call ran.
     if !matches!(response.body(), Unmetered::Stream(Source::Mcp(_))) {
-        settlement.decide(Charge::Due);
+        request.decide(Charge::Due);
     }
-    Ok(response.map(|body| match body {
+    response.map(|body| match body {
         Unmetered::Complete(body) => {
-            let context = settlement.context();
+            let context = &mut request.context;
             context.end = EndReason::Complete;
             context.reply_bytes = body.len() as u64;
             ResponseBody::from_bytes(body)
         }
-        Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, settlement))),
+        Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, request))),
         Unmetered::Tunnel(tunnel) => {
             // The tunnel settles the request when it closes. The 101 response itself has no body.
-            tokio::spawn(tunnel.run(settlement));
+            tokio::spawn(tunnel.run(request));
             ResponseBody::from_chunks(Vec::new())
         }
-    }))
+    })
 }
 
 /// Adds the cost, and the budget that truncated the response, if any. These are known before the headers are sent only

@@ -13,7 +13,7 @@ use tollgate_upstream::selection::InFlightGuard;
 use super::unmetered::{REVOKED, Revoked};
 use crate::call::Upgrade;
 use crate::call::connection::Connection;
-use crate::steps::settle::SettlementGuard;
+use crate::request::Request;
 
 /// An upgrade that the upstream accepted.
 pub struct Tunnel {
@@ -42,9 +42,9 @@ impl Tunnel {
     }
 
     /// Copies bytes until the connection ends, then settles the request.
-    pub(crate) async fn run(self, mut settlement: SettlementGuard) {
+    pub(crate) async fn run(self, mut request: Box<Request>) {
         let Self { client, upstream, revoked, in_flight: _in_flight, connection: _connection } = self;
-        let context = settlement.context();
+        let context = &mut request.context;
         context.end = EndReason::UpstreamClosed;
         if let (Ok(client), Ok(upstream)) = tokio::join!(client, upstream) {
             let mut client = TokioIo::new(client);

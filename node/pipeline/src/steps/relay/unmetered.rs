@@ -14,7 +14,8 @@ use super::ResponseAborted;
 use super::tunnel::Tunnel;
 use crate::call::response::PermitBody;
 use crate::call::timeouts::Timeouts;
-use crate::steps::settle::{Charge, SettlementGuard};
+use crate::request::Request;
+use crate::steps::settle::Charge;
 
 /// The next frame of a body, or the reason why it ends early.
 pub type NextFrame = Poll<Option<Result<Frame<Bytes>, EndReason>>>;
@@ -75,12 +76,12 @@ pub struct ProxiedBody {
 /// A relayed body. It settles the request before its last frame, or when the client disconnects.
 pub struct Relay {
     source: Source,
-    settlement: SettlementGuard,
+    request: Box<Request>,
 }
 
 impl Relay {
-    pub(crate) fn new(source: Source, settlement: SettlementGuard) -> Self {
-        let mut relay = Self { source, settlement };
+    pub(crate) fn new(source: Source, request: Box<Request>) -> Self {
+        let mut relay = Self { source, request };
         // hyper does not poll a body that is empty from the start.
         if relay.has_last_byte() {
             relay.finish(EndReason::Complete);
@@ -94,7 +95,7 @@ impl Relay {
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         // An MCP stream ends itself with a JSON-RPC error. Any other body has no known format for an error.
         if matches!(self.source, Source::Http(_))
-            && let Poll::Ready(end) = self.settlement.poll_drain_timeout(cx)
+            && let Poll::Ready(end) = self.request.poll_drain_timeout(cx)
         {
             self.finish(end);
             return Poll::Ready(Some(Err(ResponseAborted)));
@@ -104,14 +105,14 @@ impl Relay {
             Source::Mcp(stream) => {
                 let frame = stream.poll(cx);
                 if let Some(charge) = stream.take_charge() {
-                    self.settlement.decide(charge);
+                    self.request.decide(charge);
                 }
                 frame
             }
         });
         match &frame {
             Some(Ok(frame)) => {
-                self.settlement.context().reply_bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
+                self.request.context.reply_bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
                 if frame.is_trailers() || self.has_last_byte() {
                     self.finish(EndReason::Complete);
                 }
@@ -143,12 +144,12 @@ impl Relay {
     }
 
     fn finish(&mut self, end: EndReason) {
-        let context = self.settlement.context();
+        let context = &mut self.request.context;
         context.end = end;
         if let Source::Mcp(stream) = &self.source {
             stream.record_end(context);
         }
-        self.settlement.finish_unmetered();
+        self.request.settle_unmetered();
     }
 }
 

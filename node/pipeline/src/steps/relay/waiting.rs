@@ -15,7 +15,7 @@ use tollgate_api::error::ApiError;
 use tollgate_api::exchange::ClientStream;
 use tollgate_telemetry::context::RequestContext;
 
-use super::forwarding::Forwarding;
+use super::forwarding::{Failed, Forwarding};
 use super::keep_alive::KeepAlive;
 use super::{ResponseBody, read_error};
 use crate::call::response::ClientLink;
@@ -31,14 +31,14 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Waiting {
     forwarding: Forwarding,
     stream: ClientStream,
+    request_id: String,
     keep_alive: KeepAlive,
     /// A keep-alive to send immediately.
     first: Option<Bytes>,
 }
 
 /// Waits for the first output of a streamed call, or responds earlier if the backend is slow.
-/// `forwarding` is the running attempt loop. It owns the request's context, and returns it with the response. `stream`
-/// is the format in which the client expects events.
+/// `forwarding` is the running attempt loop. `stream` is the format in which the client expects events.
 pub(crate) async fn respond(
     mut forwarding: Forwarding,
     stream: ClientStream,
@@ -51,10 +51,7 @@ pub(crate) async fn respond(
     // provides early headers, or the header delay expires.
     let mut headers = tokio::select! {
         biased;
-        (response, returned) = &mut forwarding => {
-            *context = returned;
-            return response;
-        }
+        outcome = &mut forwarding => return outcome.map_err(|failed| failed.give_back(context)),
         headers = early_headers.wait() => headers.clone(),
         () = header_delay(&client, may_send_headers_early) => HeaderMap::new(),
     };
@@ -63,6 +60,7 @@ pub(crate) async fn respond(
     let waiting = Waiting {
         forwarding,
         stream,
+        request_id: context.request_id().to_owned(),
         keep_alive: KeepAlive::new(stream),
         first: (!early_headers.initialized()).then(|| stream.keep_alive()),
     };
@@ -87,19 +85,20 @@ async fn header_delay(client: &ClientLink, may_send_early: bool) {
 impl Waiting {
     /// Ready with the body that replaces this one.
     pub(crate) fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<ResponseBody> {
-        Pin::new(&mut self.forwarding).poll(cx).map(|(response, mut context)| {
+        Pin::new(&mut self.forwarding).poll(cx).map(|outcome| {
             // The client already has status 200 and a stream's headers, so anything but a stream becomes an error
             // event.
-            let error = match response {
+            let error = match outcome {
                 Ok(response) if self.is_stream(response.headers()) => return response.into_body(),
                 Ok(_) => read_error("it does not have the content type of a stream"),
-                Err(refusal) => {
+                Err(Failed { refusal, request }) => {
+                    let mut context = request.into_context();
                     context.status = StatusCode::OK;
                     refusal.record(&mut context);
                     to_stream_error(refusal)
                 }
             };
-            ResponseBody::from_chunks(self.stream.error(&error, context.request_id()))
+            ResponseBody::from_chunks(self.stream.error(&error, &self.request_id))
         })
     }
 

@@ -7,18 +7,26 @@ use tollgate_ratelimit::Usage;
 
 use crate::billing::AttemptState;
 use crate::refusal::Refusal;
+use crate::state::limits::RateLimited;
 use crate::steps::retry::{Cause, Remedy};
 
 /// A failed attempt.
 pub(crate) struct AttemptError {
     pub(crate) refusal: Refusal,
-    /// The usage to charge despite the failure, if some subrequests of a split batch succeeded.
-    pub(crate) spent: Option<Box<Usage>>,
+    pub(crate) reported: Option<Box<Reported>>,
     pub(crate) progress: AttemptProgress,
     /// What the failure is attributed to, which decides whether and where the call is retried.
     pub(crate) cause: Cause,
     /// A change that may help at the same backend, such as a smaller output cap.
     pub(crate) remedy: Option<Remedy>,
+}
+
+/// What the provider has reported besides the error.
+pub(crate) enum Reported {
+    /// The usage to charge despite the failure, if some subrequests of a split batch succeeded.
+    Usage(Usage),
+    /// The meaning of a 429 that no other key can avoid, for the backend's capacity queues.
+    RateLimit(RateLimited),
 }
 
 /// How far a failed attempt got, which decides whether it is charged.
@@ -48,7 +56,7 @@ impl AttemptError {
     }
 
     pub(crate) const fn new(refusal: Refusal, cause: Cause) -> Self {
-        Self { refusal, spent: None, progress: AttemptProgress::NotSent, cause, remedy: None }
+        Self { refusal, reported: None, progress: AttemptProgress::NotSent, cause, remedy: None }
     }
 
     /// Marks the attempt as started if the request was sent.

@@ -44,6 +44,7 @@ pub(crate) struct Failover<'a> {
     avoided_primary: Option<usize>,
     /// Whether this is one of several requests within an attempt, which cannot go to another backend on its own.
     is_subrequest: bool,
+    deadline: Option<Instant>,
     pauses: Pauses,
     /// The number of failures so far.
     failures: usize,
@@ -70,15 +71,22 @@ impl<'a> Failover<'a> {
             fallbacks,
             avoided_primary,
             is_subrequest: false,
+            deadline: None,
             pauses: Pauses::new(routed.plan.rule.retry_policy.back_off),
             failures: 0,
         }
     }
 
-    /// Keeps the pauses before retries within the deadline of the entire call.
+    /// Keeps the attempts, and the pauses between them, within the deadline of the entire call.
     pub(crate) const fn with_deadline(mut self, deadline: Option<Instant>) -> Self {
+        self.deadline = deadline;
         self.pauses.deadline = deadline;
         self
+    }
+
+    /// The deadline of the entire call.
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
     }
 
     /// The pause before a retry at the current candidate.

@@ -18,7 +18,7 @@ use tollgate_upstream::keys::KeyGuard;
 use tollgate_upstream::monitor::Observation;
 
 use super::auth::UpstreamCall;
-use super::error::{AttemptError, AttemptProgress};
+use super::error::{AttemptError, AttemptProgress, Reported};
 use super::{Attempt, milliseconds};
 use crate::call::headers;
 use crate::call::kind::Kind;
@@ -102,6 +102,7 @@ impl Attempt<'_> {
         key: Option<&KeyGuard>,
         error: &ApiError,
     ) -> AttemptError {
+        let mut for_queues = None;
         let cause = match error.kind {
             _ if is_server_fault(error) => self.record_failure(observation),
             ErrorKind::InvalidRequest | ErrorKind::TooLarge if error.is_context_overflow() => {
@@ -113,7 +114,9 @@ impl Attempt<'_> {
                 self.record_account_limit(observation, key)
             }
             ErrorKind::RateLimited | ErrorKind::QuotaExhausted => {
-                self.record_throttle(observation, key, Throttle::default())
+                let (cause, rate_limited) = self.record_throttle(observation, key, Throttle::default());
+                for_queues = rate_limited.map(Reported::RateLimit).map(Box::new);
+                cause
             }
             ErrorKind::Overloaded | ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => {
                 Cause::Transient
@@ -123,7 +126,11 @@ impl Attempt<'_> {
         // The error came within a 200 response, which may have been charged. That has a cause of its own.
         let cause = if cause == Cause::Key { Cause::KeyInResponse } else { cause };
         let refusal = self.event_refusal(key, error);
-        AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) }
+        AttemptError {
+            progress: AttemptProgress::Rejected,
+            reported: for_queues,
+            ..AttemptError::new(refusal, cause)
+        }
     }
 
     /// The cause to report for a prompt that exceeds the context window. `status_cause` is what the status alone gave.

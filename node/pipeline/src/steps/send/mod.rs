@@ -1,6 +1,10 @@
 //! Send: makes one request to one backend, and reads the response until its first output. The client has received
 //! nothing yet, so a failure needs no rollback. The driver decides what follows it.
 //!
+//! ```text
+//! PreparedRequest ─ address ─▶ Addressed ─ sign ─▶ Signed ─ send ─▶ Answered ─ read ─▶ ModelResponse
+//! ```
+//!
 //! An *attempt* is the work at one *candidate*, which is one of the route rule's backends. It may send several
 //! requests, for example to another address or with another API key. An `Endpoint` here is one address of the backend,
 //! and an `ApiEndpoint` is the API that the client called, such as chat completions.
@@ -20,8 +24,6 @@ pub(crate) mod transport;
 pub(crate) mod websocket;
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::{HeaderName, Method, Request, Response};
@@ -43,12 +45,11 @@ use crate::call::checked::Checked;
 use crate::call::plan::{Plan, Routed};
 use crate::call::preference;
 use crate::call::response::{ModelResponse, PermitBody, ResponseGuards};
-use crate::call::upstream_request::{OutgoingRequest, PreparedRequest};
+use crate::call::upstream_request::PreparedRequest;
 use crate::refusal::Refusal;
 use crate::state::capacity::PickerHeaders;
 use crate::state::gateway::Gateway;
-use crate::state::limits::RateLimited;
-use crate::steps::retry::{Cause, Remedy};
+use crate::steps::retry::Cause;
 use auth::{Credential, UpstreamCall};
 use error::{AttemptError, AttemptProgress};
 use failover::Failover;
@@ -61,35 +62,13 @@ pub(crate) const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
 /// <https://learn.microsoft.com/azure/ai-foundry/openai/how-to/spillover-traffic-management>
 static SPILLOVER_HEADER: HeaderName = HeaderName::from_static("x-ms-spillover-from-deployment");
 
-/// The response headers, and the credential that was used.
-struct SendOutcome {
-    response: Response<PermitBody>,
-    credential: Credential,
-}
-
-/// What the requests of one attempt share.
-#[derive(Default)]
-pub(crate) struct Tracking {
-    /// The deadline for the entire call.
-    pub(crate) deadline: Option<Instant>,
-    /// The request ID in the backend's first response.
-    pub(crate) upstream_request_id: OnceLock<Box<str>>,
-    /// The number of extra requests made with other API keys.
-    pub(crate) key_retries: AtomicU32,
-    /// Set when the request body starts to go out. From then on, the provider may bill the attempt.
-    pub(crate) was_sent: Arc<AtomicBool>,
-    /// The number of the API key that was used last, or 0.
-    pub(crate) key: AtomicU32,
-    /// Whether the response has [`SPILLOVER_HEADER`].
-    pub(crate) has_spilled: AtomicBool,
+/// What influences the choice among a backend's addresses, besides their health and load.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Steering<'a> {
     /// Headers for the backend's endpoint picker, the service that chooses an address for each request.
-    pub(crate) picker_headers: Option<PickerHeaders>,
-    /// The meaning of the 429 with which the attempt ends.
-    pub(crate) rate_limited: OnceLock<RateLimited>,
-    /// The monitor ID of the address that was used last, or 0.
-    pub(crate) address: AtomicU32,
+    pub(crate) picker_headers: Option<&'a PickerHeaders>,
     /// The addresses at which the call's earlier attempts have failed.
-    pub(crate) failed_addresses: Vec<u32>,
+    pub(crate) failed_addresses: &'a [u32],
 }
 
 /// A request, and the addresses of its backend that have not been tried.
@@ -97,6 +76,54 @@ pub(crate) struct Addressed<'u> {
     upstream: &'u Upstream,
     prepared: PreparedRequest,
     selection: EndpointSelection<'u>,
+}
+
+/// A request for one address, with its credential. Nothing has been sent yet.
+pub(crate) struct Signed<'u> {
+    request: Request<Checked<UpstreamBody>>,
+    endpoint: Cow<'u, Endpoint>,
+    observation: Observation,
+    credential: Credential,
+}
+
+/// A request whose response headers have arrived.
+pub(crate) struct Answered<'u> {
+    response: Response<PermitBody>,
+    endpoint: Cow<'u, Endpoint>,
+    observation: Observation,
+    credential: Credential,
+}
+
+impl<'u> Addressed<'u> {
+    pub(crate) fn next_endpoint(&mut self) -> Option<Cow<'u, Endpoint>> {
+        self.selection.next()
+    }
+
+    /// Whether another address is left, and nothing was sent or the backend is an InferencePool. Otherwise the request
+    /// may have been processed, so the attempt ends and is charged.
+    pub(crate) fn may_try_next_address(&self, error: &AttemptError) -> bool {
+        self.selection.remaining() > 0
+            && (self.upstream.is_pool() || error.progress == AttemptProgress::NotSent)
+    }
+}
+
+impl Signed<'_> {
+    /// Which of the backend's API keys the request has.
+    pub(crate) fn key_number(&self) -> Option<u32> {
+        self.credential.key().map(KeyGuard::number)
+    }
+}
+
+impl Answered<'_> {
+    /// Whether this is a success with [`SPILLOVER_HEADER`].
+    pub(crate) fn has_spilled(&self) -> bool {
+        self.response.status().is_success() && self.response.headers().contains_key(&SPILLOVER_HEADER)
+    }
+
+    /// The backend's ID of the request.
+    pub(crate) fn request_id(&self) -> Option<Box<str>> {
+        context::upstream_request_id(self.response.headers())
+    }
 }
 
 /// One attempt at one candidate backend.
@@ -113,7 +140,7 @@ pub(crate) struct Attempt<'a> {
     /// The name under which health and pauses are recorded.
     health_name: Cow<'a, str>,
     pub(crate) request_id: &'a str,
-    pub(crate) tracking: &'a Tracking,
+    steering: Steering<'a>,
     /// When a stream without output moves to another backend.
     first_output_deadline: Option<Instant>,
 }
@@ -123,7 +150,7 @@ impl<'a> Attempt<'a> {
         failover: &'a Failover<'a>,
         endpoint: ApiEndpoint,
         request_id: &'a str,
-        tracking: &'a Tracking,
+        steering: Steering<'a>,
     ) -> Self {
         let Routed { gateway, plan, call } = failover.routed;
         let index = failover.index;
@@ -148,7 +175,7 @@ impl<'a> Attempt<'a> {
             model,
             health_name: preference::health_name(plan, call, &plan.rule.candidates[index]),
             request_id,
-            tracking,
+            steering,
             first_output_deadline,
         }
     }
@@ -160,115 +187,93 @@ impl<'a> Attempt<'a> {
         mut prepared: PreparedRequest,
     ) -> Result<Addressed<'u>, AttemptError> {
         let PreparedRequest { path, headers, body, .. } = &mut prepared;
-        if let Some(picker_headers) = &self.tracking.picker_headers {
+        if let Some(picker_headers) = self.steering.picker_headers {
             picker_headers.write(headers);
         }
         let preference =
-            preference::of(self.plan, self.call, self.health_name(), &self.tracking.failed_addresses);
+            preference::of(self.plan, self.call, self.health_name(), self.steering.failed_addresses);
         let request = UpstreamRequest { preference, method: &Method::POST, path, headers, body };
         let selection = EndpointSelection::select(upstream, self.gateway.elapsed_ms(), request).await;
         let selection = selection.map_err(|error| self.selection_error(error, &prepared.response_context))?;
         Ok(Addressed { upstream, prepared, selection })
     }
 
-    /// Sends a request to its next address, and reads the start of the response. If sending fails and another address
-    /// is left, the request is put into `unsent`, so that the caller can try it there.
-    pub(crate) async fn request<'u>(
+    /// Builds the request for `endpoint`, and adds the backend's credential.
+    pub(crate) async fn sign<'u>(
         &self,
-        addressed: Addressed<'u>,
-        unsent: &mut Option<Box<Addressed<'u>>>,
-    ) -> Result<ModelResponse, AttemptError> {
-        let Addressed { upstream, mut prepared, mut selection } = addressed;
-        let endpoint = selection.next().ok_or_else(|| self.unreachable("it has no address"))?;
-        self.tracking.address.store(endpoint.monitor.id(), Ordering::Relaxed);
+        Addressed { upstream, prepared, selection }: &mut Addressed<'u>,
+        endpoint: Cow<'u, Endpoint>,
+    ) -> Result<Signed<'u>, AttemptError> {
         let observation = self.observe(&endpoint);
         self.failover.client.wait_for(&observation);
-        let SendOutcome { response, credential } = match self
-            .send(upstream, &endpoint, &observation, prepared.outgoing(selection.remaining()))
-            .await
-        {
-            // Try the next address if nothing was sent, or if the backend is an InferencePool. Otherwise the request
-            // may have been processed, so the attempt ends and is charged.
-            Err(error)
-                if selection.remaining() > 0
-                    && (upstream.is_pool() || error.progress == AttemptProgress::NotSent) =>
-            {
-                *unsent = Some(Box::new(Addressed { upstream, prepared, selection }));
-                return Err(AttemptError { remedy: Some(Remedy::Address), ..error });
-            }
-            sent => sent?,
-        };
-
-        let call = UpstreamCall { upstream, observation: &observation, credential };
-        let in_flight = selection.record_response(&endpoint, &response);
-        let (head, PermitBody { body, permit, redactor }) = response.into_parts();
-        let response = UpstreamResponse::new(Response::from_parts(head, body), redactor);
-        if let Some(id) = context::upstream_request_id(response.headers()) {
-            let _only_the_first_is_kept = self.tracking.upstream_request_id.set(id);
-        }
-        self.record_stated_limits(&call, response.headers());
-
-        let status = response.status();
-        if status.is_success() {
-            let has_spilled = response.headers().contains_key(&SPILLOVER_HEADER);
-            self.tracking.has_spilled.store(has_spilled, Ordering::Relaxed);
-            let reply = self
-                .read_response(response, &call, prepared.response_context.with_id(self.request_id))
-                .await?;
-            // The key's number identifies the account that stores the response's objects, and is 0 without a key. A
-            // translated response has no such objects.
-            let key = (!prepared.is_translated).then(|| call.credential.key().map_or(0, KeyGuard::number));
-            // These count the request as in flight at its address, connection and key until the response ends.
-            let guards = ResponseGuards {
-                _in_flight: in_flight,
-                _permit: permit,
-                key: call.credential.into_key(),
-                observation,
-                cache_watch: None,
-            };
-            Ok(ModelResponse { guards: Some(guards), key, ..reply })
-        } else if status.is_client_error() || status.is_server_error() {
-            Err(Box::pin(self.read_error(response, &call, &prepared)).await)
-        } else {
-            // A client that followed the redirect would bypass the gateway.
-            let reason = format!("status {status}; redirects are not followed");
-            Err(self.invalid_response(&observation, &reason))
-        }
-    }
-
-    /// Authenticates and sends the request, and waits for the response headers.
-    async fn send(
-        &self,
-        upstream: &Upstream,
-        endpoint: &Endpoint,
-        observation: &Observation,
-        mut outgoing: OutgoingRequest<'_>,
-    ) -> Result<SendOutcome, AttemptError> {
+        let mut outgoing = prepared.outgoing(selection.remaining());
         let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its URI is invalid"))?;
-        let credential = self.authenticate(upstream, observation, &uri, &mut outgoing).await?;
-        self.tracking.key.store(credential.key().map_or(0, KeyGuard::number), Ordering::Relaxed);
-        let was_sent = &self.tracking.was_sent;
+        let credential = self.authenticate(upstream, &observation, &uri, &mut outgoing).await?;
         // Only an admitted call has attempts, and its body was checked when it was authorized.
         let mut request = Request::new(Checked::new(UpstreamBody::from(outgoing.body)));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = outgoing.headers;
         UrlSecrets::mark(&self.candidate().backend, &mut request);
+        Ok(Signed { request, endpoint, observation, credential })
+    }
 
+    /// Sends the request, and waits for the response headers.
+    pub(crate) async fn send<'u>(&self, signed: Signed<'u>) -> Result<Answered<'u>, AttemptError> {
+        let Signed { request, endpoint, observation, credential } = signed;
+        let was_sent = &self.failover.client.was_sent;
         let timeout = self.headers_timeout().or_else(|| self.read_timeout());
         // A failure to count tokens says little about model calls, unless the connection failed.
         let blame = if self.endpoint.only_counts() {
-            Blame::ConnectFailure(observation)
+            Blame::ConnectFailure(&observation)
         } else {
-            Blame::AnyFailure(observation)
+            Blame::AnyFailure(&observation)
         };
         let sending = Sending { timeout, blame, was_sent: Some(was_sent) };
-        let error = match transport::send(endpoint, request, sending).await {
-            Ok(response) => return Ok(SendOutcome { response, credential }),
+        let error = match transport::send(&endpoint, request, sending).await {
+            Ok(response) => return Ok(Answered { response, endpoint, observation, credential }),
             Err(SendCause::Timeout(_)) => self.timeout_error(timeout),
             Err(cause) => AttemptError::new(transport::refusal(cause, self.backend_name()), Cause::Transient),
         };
         Err(error.started_if_sent(was_sent))
+    }
+
+    /// Reads the start of a success, or all of an error.
+    pub(crate) async fn read(
+        &self,
+        Addressed { upstream, prepared, mut selection }: Addressed<'_>,
+        Answered { response, endpoint, observation, credential }: Answered<'_>,
+    ) -> Result<ModelResponse, AttemptError> {
+        let call = UpstreamCall { upstream, observation: &observation, credential };
+        let in_flight = selection.record_response(&endpoint, &response);
+        let (head, PermitBody { body, permit, redactor }) = response.into_parts();
+        let response = UpstreamResponse::new(Response::from_parts(head, body), redactor);
+        self.record_stated_limits(&call, response.headers());
+
+        let status = response.status();
+        if status.is_client_error() || status.is_server_error() {
+            return Err(Box::pin(self.read_error(response, &call, &prepared)).await);
+        }
+        if !status.is_success() {
+            // A client that followed the redirect would bypass the gateway.
+            let reason = format!("status {status}; redirects are not followed");
+            return Err(self.invalid_response(&observation, &reason));
+        }
+
+        let response_context = prepared.response_context.with_id(self.request_id);
+        let reply = self.read_response(response, &call, response_context).await?;
+        // The key's number identifies the account that stores the response's objects, and is 0 without a key. A
+        // translated response has no such objects.
+        let key = (!prepared.is_translated).then(|| call.credential.key().map_or(0, KeyGuard::number));
+        // These count the request as in flight at its address, connection and key until the response ends.
+        let guards = ResponseGuards {
+            _in_flight: in_flight,
+            _permit: permit,
+            key: call.credential.into_key(),
+            observation,
+            cache_watch: None,
+        };
+        Ok(ModelResponse { guards: Some(guards), key, ..reply })
     }
 
     fn selection_error(&self, error: SelectionError, response_context: &ResponseContext) -> AttemptError {
@@ -297,7 +302,7 @@ impl<'a> Attempt<'a> {
 
     /// When the wait for the first output ends at the latest.
     fn deadline(&self) -> Option<Instant> {
-        [self.tracking.deadline, self.first_output_deadline].into_iter().flatten().min()
+        [self.failover.deadline(), self.first_output_deadline].into_iter().flatten().min()
     }
 
     /// A shorter timeout for response headers, for requests whose headers normally arrive before the output is
@@ -329,7 +334,7 @@ impl<'a> Attempt<'a> {
     fn timeout_error(&self, limit: Option<Duration>) -> AttemptError {
         let has_passed =
             |deadline: Option<Instant>| deadline.is_some_and(|deadline| deadline <= Instant::now());
-        let (timeout, cause) = if has_passed(self.tracking.deadline) {
+        let (timeout, cause) = if has_passed(self.failover.deadline()) {
             (self.plan.rule.request_timeout, Cause::Request)
         } else if has_passed(self.first_output_deadline) {
             (self.plan.rule.retry_policy.first_output_timeout, Cause::Slow)

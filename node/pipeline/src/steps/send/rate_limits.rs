@@ -40,40 +40,41 @@ impl Attempt<'_> {
         }
     }
 
-    /// Records a 429, and returns its cause.
-    pub(super) fn record_rate_limit(&self, call: &UpstreamCall<'_>, rate_limited: RateLimited) -> Cause {
+    /// Records a 429. Returns its cause, and what the capacity queues should learn of it.
+    pub(super) fn record_rate_limit(
+        &self,
+        call: &UpstreamCall<'_>,
+        rate_limited: RateLimited,
+    ) -> (Cause, Option<RateLimited>) {
         match rate_limited {
             RateLimited::Throttled(throttle) => {
                 self.record_throttle(call.observation, call.credential.key(), throttle)
             }
             // This backend can never take the request, but another one may.
-            RateLimited::TooLarge => {
-                self.tracking.rate_limited.get_or_init(|| rate_limited);
-                Cause::Backend
-            }
+            RateLimited::TooLarge => (Cause::Backend, Some(rate_limited)),
         }
     }
 
-    /// Pauses the limit, and returns `Cause::Key` if another key can be tried. Otherwise notes the 429 for the
+    /// Pauses the limit, and returns `Cause::Key` if another key can be tried. Otherwise also returns the 429 for the
     /// backend's capacity queues, in which the request may wait for the limit to pass.
     pub(super) fn record_throttle(
         &self,
         observation: &Observation,
         key: Option<&KeyGuard>,
         throttle: Throttle,
-    ) -> Cause {
+    ) -> (Cause, Option<RateLimited>) {
         let cause = self.pause_limit(observation, key, throttle);
-        if cause == Cause::Backend {
-            let is_about_one_replica = throttle.wait_ms.is_some() && self.has_ready_replica();
-            let for_queues = if is_about_one_replica {
-                // The next attempt can go to another replica at once, so the queues must not wait.
-                Throttle { wait_ms: Some(0), is_contention: true, ..Throttle::default() }
-            } else {
-                throttle
-            };
-            self.tracking.rate_limited.get_or_init(|| RateLimited::Throttled(for_queues));
+        if cause != Cause::Backend {
+            return (cause, None);
         }
-        cause
+        let is_about_one_replica = throttle.wait_ms.is_some() && self.has_ready_replica();
+        let for_queues = if is_about_one_replica {
+            // The next attempt can go to another replica at once, so the queues must not wait.
+            Throttle { wait_ms: Some(0), is_contention: true, ..Throttle::default() }
+        } else {
+            throttle
+        };
+        (cause, Some(RateLimited::Throttled(for_queues)))
     }
 
     /// Pauses the key's account if the backend has several keys, and otherwise the address. Nothing is paused for a

@@ -27,7 +27,7 @@ use tollgate_upstream::response::{ResponseBodyError, UpstreamResponse};
 use tollgate_upstream::retry::parse_retry_after;
 
 use super::auth::UpstreamCall;
-use super::error::{AttemptError, AttemptProgress};
+use super::error::{AttemptError, AttemptProgress, Reported};
 use super::{Attempt, MAX_COLLECTED_BYTES, health, rate_limits, with_timeout};
 use crate::billing::Admission;
 use crate::call::headers::hop;
@@ -183,7 +183,7 @@ impl Attempt<'_> {
     ) -> Result<ModelResponse, AttemptError> {
         let stats = response.processor.stats();
         let Some(error) = &stats.failure else { return Ok(response) };
-        // `Attempt::request` sets the guards of every response that it returns.
+        // `Attempt::read` sets the guards of every response that it returns.
         let Some(guards) = &response.guards else { return Ok(response) };
         let is_stream = response.processor.mode() == Mode::Stream;
         if is_stream && stats.has_output() {
@@ -197,7 +197,7 @@ impl Attempt<'_> {
         Err(if has_usage || stats.has_output() { failure.mid_response() } else { failure })
     }
 
-    /// Assembles the response. `Attempt::request` fills in `key` and `guards` afterwards.
+    /// Assembles the response. `Attempt::read` fills in `key` and `guards` afterwards.
     fn build_response(
         &self,
         head: Parts,
@@ -211,8 +211,6 @@ impl Attempt<'_> {
         {
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(client_type));
         }
-        let idle_timeout = self.plan.rule.stream_idle_timeout;
-        let deadline = self.tracking.deadline;
         if let Some(names) = processor.dropped().header_value() {
             headers.append(dropped::HEADER, names);
         }
@@ -221,8 +219,6 @@ impl Attempt<'_> {
             headers,
             processor,
             content,
-            deadline,
-            idle_timeout,
             owner: self.call.memory.owner(),
             truncated_by: None,
             key: None,
@@ -259,6 +255,7 @@ impl Attempt<'_> {
         rejected_fields.hints = exchange::hints_in(self.endpoint, &self.call.body, rejected_fields.hints);
 
         // Find the cause, and record it against the key or the address.
+        let mut for_queues = None;
         let cause = if is_account_limit {
             // The account at the provider has no credit, or has reached a spend limit.
             self.record_account_limit(call.observation, call.credential.key())
@@ -270,7 +267,9 @@ impl Attempt<'_> {
             // The backend is healthy, so nothing is recorded, but another one may serve the request.
             Cause::Backend
         } else if let Some(rate_limited) = rate_limited {
-            self.record_rate_limit(call, rate_limited)
+            let (cause, rate_limited) = self.record_rate_limit(call, rate_limited);
+            for_queues = rate_limited.map(Reported::RateLimit).map(Box::new);
+            cause
         } else {
             self.record_error_status(call, effective_status, retry_after)
         };
@@ -287,7 +286,7 @@ impl Attempt<'_> {
             None
         };
         // The provider does not bill a rejected attempt. If the client leaves now, there is no usage to wait for.
-        self.tracking.was_sent.store(false, Ordering::Relaxed);
+        self.failover.client.was_sent.store(false, Ordering::Relaxed);
 
         // Build the client's error.
         let body = request.response_context.error(status, call.credential.redact(body), self.request_id);
@@ -307,7 +306,7 @@ impl Attempt<'_> {
         let is_denied = status == 403 || lacks_model;
         let is_model_denied = is_denied && remedy.is_none() && self.is_configured_model();
         call.observation.end(if is_model_denied { Outcome::Denied } else { Outcome::Rejected });
-        AttemptError { remedy, ..error }
+        AttemptError { remedy, reported: for_queues, ..error }
     }
 }
 

@@ -42,13 +42,14 @@ impl Attempt<'_> {
         mut response: ModelResponse,
         admission: &mut Admission,
     ) -> Result<ModelResponse, AttemptError> {
-        let ModelResponse { content, processor, headers, guards, idle_timeout, .. } = &mut response;
+        let ModelResponse { content, processor, headers, guards, .. } = &mut response;
+        let idle_timeout = self.plan.rule.stream_idle_timeout;
         let (Content::Streaming(buffered, body), Some(guards)) = (&mut *content, guards) else {
             return Ok(response);
         };
         let observation = &guards.observation;
         let now = Instant::now();
-        let mut timeout = Timeouts::new(self.deadline(), *idle_timeout, now);
+        let mut timeout = Timeouts::new(self.deadline(), idle_timeout, now);
         // When the backend last sent something that is not output, such as a keep-alive.
         let mut last_sign_of_life = None;
         let mut grace = Timeouts::new(Some(now + GRACE_PERIOD), None, now);
@@ -79,7 +80,7 @@ impl Attempt<'_> {
                     {
                         timeout.record_activity(at);
                     } else {
-                        return Err(self.no_output_error(observation, *idle_timeout, sign_of_life));
+                        return Err(self.no_output_error(observation, idle_timeout, sign_of_life));
                     }
                 }
                 // The relay polls the budgets again, and truncates the stream.
