@@ -64,6 +64,14 @@ pub(crate) struct RuleCandidate<'a> {
     pub(crate) candidate: usize,
 }
 
+/// The most that a request can use, priced once for all of its budgets.
+pub(crate) struct WorstCase<'a> {
+    bound: &'a UsageBound,
+    output: u64,
+    /// `None` if the price is unknown.
+    pub(crate) cost: Option<Amount>,
+}
+
 impl<'a> Bill<'a> {
     /// Creates a bill for a candidate of `rule`.
     pub(crate) fn new(
@@ -175,13 +183,16 @@ impl<'a> Bill<'a> {
         price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)
     }
 
-    /// The amount to reserve from a bucket for a request within `bound` that writes `output` tokens, over all its
-    /// choices.
+    /// Prices a request within `bound` that writes `output` tokens, over all its choices.
+    pub(crate) fn worst_case<'b>(&self, bound: &'b UsageBound, output: u64) -> WorstCase<'b> {
+        WorstCase { bound, output, cost: self.max_cost(bound, output) }
+    }
+
+    /// The amount to reserve from a bucket.
     pub(crate) fn max_charge(
         &self,
         RequestBucket { budget, other_models, .. }: &RequestBucket,
-        bound: &UsageBound,
-        output: u64,
+        &WorstCase { bound, output, cost }: &WorstCase<'_>,
     ) -> Result<Amount, AmountError> {
         // A batch charges each of its buckets for whole lines.
         let is_for_other_models = other_models.is_some() && !self.is_batch;
@@ -196,7 +207,7 @@ impl<'a> Bill<'a> {
             Unit::OutputTokens | Unit::ReasoningTokens => max_usage.output,
             Unit::TotalTokens => max_usage.total,
             Unit::Cost if is_for_other_models => bound.other_cost,
-            Unit::Cost => match self.max_cost(bound, output) {
+            Unit::Cost => match cost {
                 Some(cost) => cost,
                 // A request without tokens is free, so it needs no price.
                 None if is_enforced(budget) && max_usage.total > 0 => return Err(AmountError::NoPrice),

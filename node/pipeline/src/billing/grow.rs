@@ -85,9 +85,11 @@ struct OutputCosts<'a> {
 impl OutputCosts<'_> {
     /// What each budget must add to the reservation to go from `reserved` to `tokens` output tokens.
     fn between(&self, reserved: u64, tokens: u64) -> Vec<Amount> {
+        let before = self.bill.worst_case(self.bound, reserved);
+        let after = self.bill.worst_case(self.bound, tokens);
         let amounts = self.account.buckets.iter().map(|bucket| {
-            let amount = |output| self.bill.max_charge(bucket, self.bound, output).unwrap_or_default();
-            amount(tokens).saturating_sub(amount(reserved))
+            let amount = |worst_case| self.bill.max_charge(bucket, worst_case).unwrap_or_default();
+            amount(&after).saturating_sub(amount(&before))
         });
         amounts.collect()
     }

@@ -20,7 +20,7 @@ use super::decision::Amounts;
 use super::prompt::Prompt;
 use crate::billing::account::account;
 use crate::billing::bill::RuleCandidate;
-use crate::billing::bill::{self, AmountError, Bill};
+use crate::billing::bill::{self, AmountError, Bill, WorstCase};
 use crate::billing::usage_bound::{ToolUses, UsageBound};
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
@@ -57,6 +57,14 @@ pub(super) enum Stage {
         /// refuses a longer one, because the balance is lower than this node believed.
         max_length: u64,
     },
+}
+
+/// The price of a request with a response of one length.
+pub(crate) struct Quote {
+    /// The max charge to each budget, in the order of the account's buckets.
+    pub(crate) amounts: Amounts,
+    /// What the journal records, in case this node crashes.
+    pub(crate) intent: Intent,
 }
 
 /// The most that a request can cost at one backend.
@@ -286,35 +294,39 @@ impl<'a> CostEstimate<'a> {
             .buckets
             .iter()
             .filter(|bucket| bill::counts_usage(&bucket.budget) && bill::is_enforced(&bucket.budget));
+        let bill = self.bill();
+        let without_output = bill.worst_case(bound, 0);
         enforced.all(|bucket| {
-            // The charge with 0 output tokens is the cost of the input.
-            let input_cost = self.bill().max_charge(bucket, bound, 0).unwrap_or(0);
+            let input_cost = bill.max_charge(bucket, &without_output).unwrap_or(0);
             input_cost <= quota::unspent(&self.routed.gateway.member, bucket) / divisor
         })
     }
 
-    /// What the journal records for a request with a response of `length`, in case this node crashes.
-    pub(crate) fn intent(&self, length: u64) -> Intent {
+    /// Prices the request with a response of `length` tokens.
+    pub(crate) fn quote(&self, length: u64) -> Result<Quote, Refusal> {
         let bill = self.bill();
         // A request can have several outputs of this length, for example one for each choice.
         let output = length.saturating_mul(self.bound.outputs);
-        Intent {
+        let worst_case = bill.worst_case(&self.bound, output);
+        let intent = Intent {
             key: Arc::clone(&self.account.key),
             usage: self.bound.total_usage(output),
-            cost_nano_usd: bill.max_cost(&self.bound, output).unwrap_or(0),
+            cost_nano_usd: worst_case.cost.unwrap_or(0),
             prices: bill.price_version_hash(),
-        }
+        };
+        Ok(Quote { amounts: self.charges(&bill, &worst_case)?, intent })
     }
 
-    /// The max charge to each budget for a response of `length` tokens, in the order of the account's buckets.
+    /// Like [`Quote::amounts`], for comparing lengths.
     pub(crate) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
         let bill = self.bill();
-        let output = length.saturating_mul(self.bound.outputs);
-        let amount = |bucket @ RequestBucket { budget, .. }: &RequestBucket| match bill.max_charge(
-            bucket,
-            &self.bound,
-            output,
-        ) {
+        self.charges(&bill, &bill.worst_case(&self.bound, length.saturating_mul(self.bound.outputs)))
+    }
+
+    fn charges(&self, bill: &Bill<'_>, worst_case: &WorstCase<'_>) -> Result<Amounts, Refusal> {
+        let amount = |bucket @ RequestBucket { budget, .. }: &RequestBucket| match bill
+            .max_charge(bucket, worst_case)
+        {
             Ok(amount) => Ok(amount),
             Err(AmountError::NoPrice) => Err(self.no_price(budget, &self.model).into()),
             Err(AmountError::ExpressionFailed(reason)) => {

@@ -35,6 +35,7 @@ use crate::call::upstream_request::InputCounter;
 use crate::quota;
 use crate::refusal::Refusal;
 use denial::Denial;
+use estimate::Quote;
 use reserve::{OtherCandidates, Reserving, covers, reserve_for};
 
 /// Takes one of the node's slots for in-flight requests, and reserves for the first candidate whose budgets can pay for
@@ -110,12 +111,12 @@ pub(crate) async fn add_to_job(
     let estimate = reserve::estimate(routed, candidate).await?;
     // A batch needs no lease, so the wallet that is in use vouches for the configuration.
     revocation::check(routed, &estimate.account.buckets, &routed.gateway.member.wallet.current()).await?;
-    // A line reserves its longest response. `portions` has its cost in each budget, and `intent` its usage and price.
+    // A line reserves its longest response.
     let (length, cap) = estimate.longest();
     let requested = routed.call.model.name();
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
-    let portions = estimate.account.buckets.iter().zip(estimate.amounts(length)?);
-    cost.add_request(requested, &upstream, portions, &estimate.intent(length));
+    let Quote { amounts, intent } = estimate.quote(length)?;
+    cost.add_request(requested, &upstream, estimate.account.buckets.iter().zip(amounts), &intent);
     Ok(cap)
 }
 

@@ -58,11 +58,14 @@ pub(crate) async fn reserve_for(
         PendingReservation { routed, estimate, attempts, refill_waiter: None, prepaid, asks_homes: true };
     let mut long_wait_permit;
 
-    let max_cost = pending.estimate.decide(Stage::UpperBound).first().copied();
-    let mut next = pending.attempts.start(max_cost);
+    let longest = pending.estimate.quote(pending.estimate.max_length)?;
+    let mut next = pending.attempts.start(pending.estimate.ample_size(&longest));
+    let mut first_quote = Some(longest);
     loop {
+        // A later step prices the request again, because its input or its price may be better known by then.
+        let quote = first_quote.take();
         let event = match next {
-            Next::Reserve { size, until } => match pending.reserve(size, until).await {
+            Next::Reserve { size, until } => match pending.reserve(size, quote, until).await {
                 Reserved::Yes(active) if pending.is_crowded(&active) => {
                     drop(active);
                     Event::Crowded(pending.estimate.decide(ANY_LENGTH))
@@ -185,7 +188,7 @@ impl PendingReservation<'_> {
         tokio::select! {
             biased;
             () = prompt::load_tokenizer(model) => None,
-            reserved = self.reserve(size, until) => Some(reserved),
+            reserved = self.reserve(size, None, until) => Some(reserved),
         }
     }
 

@@ -8,8 +8,10 @@ use tollgate_api::exchange;
 use tollgate_ratelimit::response::{lead_tokens, tokens_in_flight};
 use tollgate_upstream::StreamingSupport;
 
-use super::decision::{self, Balance, Budgets, Demand, History, Limited, ReservationSizes};
-use super::estimate::{CostEstimate, MEDIAN, P90, Stage, WHOLE_BALANCE};
+use super::decision::{
+    self, Amounts, Balance, Budgets, Demand, History, Limited, ReservationSize, ReservationSizes,
+};
+use super::estimate::{CostEstimate, MEDIAN, P90, Quote, Stage, WHOLE_BALANCE};
 use crate::billing::bill;
 use crate::quota;
 
@@ -17,8 +19,20 @@ use crate::quota;
 const MIN_LEAD_SHARE: u64 = 8;
 
 impl CostEstimate<'_> {
-    /// Returns the reservation sizes to try, in order, by collecting the inputs of [`decision::decide`].
+    /// Returns the reservation sizes to try, in order.
     pub(super) fn decide(&self, stage: Stage) -> ReservationSizes {
+        // If the cost cannot be computed, the request is refused later, when it is reserved.
+        self.decide_with(stage, &|length| self.amounts(length).unwrap_or_default())
+    }
+
+    /// The size of the longest response, if no budget is too scarce for it. `longest` is the quote for that response.
+    pub(super) fn ample_size(&self, longest: &Quote) -> Option<ReservationSize> {
+        // With only an upper bound of the input, the decision asks for no other length.
+        self.decide_with(Stage::UpperBound, &|_| longest.amounts.clone()).first().copied()
+    }
+
+    /// Collects the inputs of [`decision::decide`].
+    fn decide_with(&self, stage: Stage, cost: &dyn Fn(u64) -> Amounts) -> ReservationSizes {
         let member = &self.routed.gateway.member;
         let buckets = &self.account.buckets;
         let demand = Demand {
@@ -48,8 +62,7 @@ impl CostEstimate<'_> {
             })
         };
         let budgets = Budgets {
-            // If the cost cannot be computed, the request is refused later, when it is reserved.
-            cost: &|length| self.amounts(length).unwrap_or_default(),
+            cost,
             balance: &balance,
             counts_usage: &|index| bill::counts_usage(&buckets[index].budget),
         };

@@ -21,7 +21,7 @@ use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 use crate::steps::admit::decision::ReservationSize;
 use crate::steps::admit::denial::Denial;
-use crate::steps::admit::estimate::MEDIAN;
+use crate::steps::admit::estimate::{MEDIAN, Quote};
 use crate::steps::admit::revocation;
 
 /// The result of asking the wallet.
@@ -33,17 +33,30 @@ pub(super) enum Reserved {
 }
 
 impl PendingReservation<'_> {
-    /// Reserves the cost of a response of `size`, and waits for it until `until`.
-    pub(super) async fn reserve(&mut self, size: ReservationSize, until: Instant) -> Reserved {
-        self.ask_wallet(size, until).await.unwrap_or_else(|refusal| Reserved::Stop(refusal.into()))
+    /// Reserves the cost of a response of `size`, and waits for it until `until`. `quote` is that cost, if it is known.
+    pub(super) async fn reserve(
+        &mut self,
+        size: ReservationSize,
+        quote: Option<Quote>,
+        until: Instant,
+    ) -> Reserved {
+        self.ask_wallet(size, quote, until).await.unwrap_or_else(|refusal| Reserved::Stop(refusal.into()))
     }
 
-    async fn ask_wallet(&mut self, size: ReservationSize, mut until: Instant) -> Result<Reserved, Refusal> {
+    async fn ask_wallet(
+        &mut self,
+        size: ReservationSize,
+        mut quote: Option<Quote>,
+        mut until: Instant,
+    ) -> Result<Reserved, Refusal> {
         // The account's budgets are looked up again at most once.
         let mut refreshed = false;
         loop {
-            let amounts = self.estimate.amounts(size.length)?;
-            let intent = self.estimate.intent(size.length);
+            // Each repetition has another account, and so needs another quote.
+            let Quote { amounts, intent } = match quote.take() {
+                Some(quote) => quote,
+                None => self.estimate.quote(size.length)?,
+            };
             let timeout = until.min(self.attempts.final_deadline()).saturating_duration_since(Instant::now());
             let Refused { portion: index, reason } = match self.reserve_all(&amounts, &intent, timeout).await
             {
