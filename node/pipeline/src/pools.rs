@@ -12,11 +12,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{DefaultHashBuilder, HashMap};
 use parking_lot::Mutex;
+use tollgate_api::json::parsed_bytes;
 use tollgate_identity::share::is_fair_share;
-use tollgate_runtime::compute::Owner;
+use tollgate_runtime::compute::{Effort, Owner};
 
 /// The table of principals is split into this many maps, each with its own lock.
 const SHARDS: usize = 16;
+/// Parsing a body up to this size is assumed to need only as much memory as the body itself, which saves a scan. The
+/// error is small, because a worker parses only one body at a time.
+pub(crate) const MAX_UNCOUNTED_PARSE_BYTES: usize = 16 * 1024;
 
 /// What a pool limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +141,17 @@ impl Permit {
         let mut permit = self.sibling();
         permit.grow(amount)?;
         Ok(permit)
+    }
+
+    /// Runs `work`, which parses `body`, and returns its output with a permit for the memory of parsing. That memory
+    /// counts only from the start of the work, because a request that waits for a compute thread has no copy yet.
+    pub async fn parse<T>(&self, body: &[u8], work: impl FnOnce() -> T) -> Result<(T, Self), Full> {
+        let counted_work = || {
+            let is_small = body.len() <= MAX_UNCOUNTED_PARSE_BYTES;
+            let memory = self.more(if is_small { body.len() } else { parsed_bytes(body) })?;
+            Ok((work(), memory))
+        };
+        self.owner().run_sized(Effort::Parse, body.len(), counted_work).await
     }
 
     /// The same amount again, for work that outlives the holder of this permit.
@@ -292,7 +307,29 @@ impl fmt::Display for Full {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_body_that_waits_to_be_parsed_takes_no_memory_for_that() {
+        let body = format!(r#"{{"messages":[{{"content":"{}"}}]}}"#, "word ".repeat(80_000));
+        let body = body.as_bytes();
+        let room_for_one = parsed_bytes(body) * 3 / 2;
+        let permit = Pool::with_min_share(Resource::Memory, room_for_one, room_for_one).empty_permit();
+        let take_thread = || permit.owner().permit(Effort::Parse, body.len()).now_or_never();
+        let busy_threads: Vec<_> = std::iter::from_fn(take_thread).collect();
+
+        let mut waiting: Vec<_> = (0..20).map(|_| Box::pin(permit.parse(body, || ()))).collect();
+        assert!(waiting.iter_mut().all(|parsing| parsing.now_or_never().is_none()), "one was refused");
+        drop(busy_threads);
+        let ((), held) = waiting.remove(0).await.unwrap();
+        assert!(waiting.remove(0).await.is_err(), "work that runs is counted");
+        drop(held);
+        for parsing in waiting {
+            parsing.await.unwrap();
+        }
+    }
 
     #[test]
     fn a_principal_leaves_room_for_the_others() {

@@ -84,18 +84,17 @@ async fn adapt(
 
     // Collects the fields that the conversion leaves out.
     let mut dropped = Dropped::default();
-    // Counts toward the node's memory limit until this function returns.
-    let memory = call.memory_to_parse(&call.body).await?;
-    let bytes = call.body.len();
+    let memory = call.memory.sibling();
+    let original = call.body.clone();
     let convert = || {
         let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
         call.body = body
             .map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
         parse(call, target)
     };
-    let peek = memory.owner().run_sized(Effort::Parse, bytes, convert).await?;
+    let (peek, _parsing_memory) = memory.parse(&original, convert).await?;
 
-    let mut peek = Peek { dropped, ..peek };
+    let mut peek = Peek { dropped, ..peek? };
     // Later steps must know how this request differs from one that a client sent in the dialect itself.
     adapter.mark(&mut peek);
     Ok(peek)

@@ -176,6 +176,9 @@ impl Body for BodyReader {
     }
 
     fn is_end_stream(&self) -> bool {
+        if self.remaining_bytes.is_some_and(|bytes| bytes > 0) {
+            return false;
+        }
         let shared = self.shared.lock();
         let has_rest = match &shared.rest {
             None => false,

@@ -31,7 +31,7 @@ use tollgate_config::ActiveConfig;
 use tollgate_crds::{InboundPort, ListenerId};
 use tollgate_runtime::compute::Effort;
 
-use crate::pools::Permit;
+use crate::pools::{MAX_UNCOUNTED_PARSE_BYTES, Permit};
 use crate::refusal::Refusal;
 use crate::state::gateway::Gateway;
 use client::Remote;
@@ -48,9 +48,6 @@ pub const MAX_MODEL_BYTES: usize = 256;
 /// The memory of a body that is forwarded as it arrives: socket buffers, queued chunks, and the first bytes, which the
 /// sender keeps.
 const STREAM_BUFFER_BYTES: usize = 256 * 1024 + tollgate_upstream::body::MAX_KEPT_BYTES;
-/// Parsing a body up to this size is assumed to need only as much memory as the body itself, which saves a scan. The
-/// error is small, because a worker parses only one body at a time.
-const MAX_UNCOUNTED_PARSE_BYTES: usize = 16 * 1024;
 
 /// A request as received from a listener.
 pub struct Incoming {

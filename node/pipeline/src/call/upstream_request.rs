@@ -50,6 +50,12 @@ impl PreparedRequest {
         };
         OutgoingRequest { path: &self.path, headers, body }
     }
+
+    /// Frees the body, once an endpoint has answered and so no other will get it.
+    pub(crate) fn release_body(&mut self) {
+        self.body = Segments::default();
+        self.memory = None;
+    }
 }
 
 /// Options for one attempt, from its reservation and from what is known about the upstream.

@@ -38,19 +38,18 @@ pub(crate) async fn prepare(
 ) -> Result<PreparedRequest, Refusal> {
     let model = candidate.model(call.model.name());
     let target = target(candidate, &model, model_rules, options);
-    // A translation parses the whole body, which counts toward the node's memory limit.
     let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
-    let memory = if is_decoded { Some(call.memory_to_parse(body).await?) } else { None };
-    let effort = if is_decoded { Effort::Parse } else { Effort::Skim };
     let unusable = &Unusable { lacks_compaction: is_decoded, ..unusable.clone() };
     let build = || build(ClientRequest { unusable, ..request }, rule, candidate, &target);
-    let mut prepared = call.memory.owner().run_sized(effort, body.len(), build).await?;
-    if let Some(mut memory) = memory {
-        // The parsed request is gone by now, and only the translated body remains.
-        memory.shrink_to(prepared.body.len());
-        prepared.memory = Some(memory);
+    if !is_decoded {
+        return call.memory.owner().run_sized(Effort::Skim, body.len(), build).await;
     }
-    Ok(prepared)
+
+    let (prepared, mut memory) = call.memory.parse(body, build).await?;
+    let prepared = prepared?;
+    // The parsed request is gone by now, and only the translated body remains.
+    memory.shrink_to(prepared.body.len());
+    Ok(PreparedRequest { memory: Some(memory), ..prepared })
 }
 
 fn build(

@@ -241,9 +241,10 @@ impl<'a> Attempt<'a> {
     /// Reads the start of a success, or all of an error.
     pub(crate) async fn read(
         &self,
-        Addressed { upstream, prepared, mut selection }: Addressed<'_>,
+        Addressed { upstream, mut prepared, mut selection }: Addressed<'_>,
         Answered { response, endpoint, observation, credential }: Answered<'_>,
     ) -> Result<ModelResponse, AttemptError> {
+        prepared.release_body();
         let call = UpstreamCall { upstream, observation: &observation, credential };
         let in_flight = selection.record_response(&endpoint, &response);
         let (head, PermitBody { body, permit, redactor }) = response.into_parts();
