@@ -156,13 +156,15 @@ impl Document<'_> {
     }
 
     /// Whether `source` starts on the same line of its file.
-    pub const fn is_at(self, source: &ResourceSource) -> bool {
+    pub fn is_at(self, source: &ResourceSource) -> bool {
         self.line == source.line
     }
 
     fn source(self) -> ResourceSource {
-        let label = format!("document {}", self.number);
-        ResourceSource { line: self.line, label, ..ResourceSource::plain(self.file, self.text) }
+        let mut source = ResourceSource::plain(self.file, self.text);
+        source.line = self.line;
+        source.label = format!("document {}", self.number);
+        source
     }
 }
 
@@ -184,7 +186,10 @@ fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loade
 /// Parses one document, substitutes its variables and validates it. A list gives several resources.
 fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let Expanded { tree, errors, warnings, preset, used_variables } = expand(&source, variables);
-    source.variables = used_variables;
+    // An assignment would copy a stored source, which has these values already.
+    if source.variables != used_variables {
+        source.variables = used_variables;
+    }
 
     // A resource with an unresolved variable loads only as a placeholder. If the text is one item of a `kind: List`,
     // an unresolved variable anywhere in that list counts too.

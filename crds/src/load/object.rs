@@ -17,7 +17,7 @@ use super::lines::Lines;
 use super::placeholder;
 use super::short_fields;
 use super::shorthand;
-use super::source::ListItem;
+use super::source::{ListItem, SourceParts};
 use super::unexpanded;
 use super::{Details, Loaded, ResourceName, ResourceSource};
 use crate::problem::{Problem, ProblemKind, Severity, SourceLocation, excerpt};
@@ -122,7 +122,7 @@ pub(super) fn load(
         for (index, item) in items.into_iter().enumerate() {
             let lines = item_lines.take(&index.to_string());
             let label = format!("{} items[{index}]", origin.label);
-            let source = ResourceSource {
+            let source = ResourceSource::from(SourceParts {
                 file: origin.source.file.clone(),
                 line: lines.line,
                 label: label.clone(),
@@ -130,7 +130,7 @@ pub(super) fn load(
                 variables: None,
                 // The item's text already has the values of the list's variables, which may be secret.
                 item: Some(ListItem { hidden: origin.source.has_variables(), sound: origin.is_complete }),
-            };
+            });
             let origin = Origin { label, is_complete: origin.is_complete, source: &source };
             load_one(&origin, item, lines, loaded, problems);
         }

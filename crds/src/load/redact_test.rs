@@ -76,12 +76,12 @@ fn a_misplaced_secret_is_hidden_too() {
         ("Consumer", "{apiKey: MARKER}"),
         ("AdminToken", "{role: admin, token: MARKER}"),
     ] {
-        let source = ResourceSource::plain(
+        let mut source = ResourceSource::plain(
             "a.yaml",
             &format!("{{kind: {kind}, metadata: {{name: a}}, spec: {spec}}}"),
         );
-        let shown = ResourceSource { variables: Some(std::collections::BTreeMap::new()), ..source }
-            .redacted(Audience::Admins);
+        source.variables = Some(std::collections::BTreeMap::new());
+        let shown = source.redacted(Audience::Admins);
         assert!(!shown.to_string().contains(MARKER) && shown["metadata"]["name"] == "a", "{shown}");
     }
 }

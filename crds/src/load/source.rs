@@ -4,6 +4,7 @@
 //! Loading a source again gives the same resource and problems, with the same line numbers.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,9 +13,15 @@ use serde_json::Value;
 use super::{Loaded, Variables, read_document};
 use crate::problem::Problem;
 
-/// The source text of one resource and the values of its variables.
+/// The source text of one resource and the values of its variables. Clones share their memory until one is changed,
+/// because the stored entry and the parsed resource both have it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ResourceSource {
+#[serde(transparent)]
+pub struct ResourceSource(Arc<SourceParts>);
+
+/// The parts of a [`ResourceSource`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceParts {
     /// The file name that the caller passed in.
     pub file: String,
     /// The line on which the text begins, starting at 1.
@@ -35,6 +42,26 @@ pub(super) struct ListItem {
     pub(super) hidden: bool,
     /// True if every variable in the list could be substituted.
     pub(super) sound: bool,
+}
+
+impl From<SourceParts> for ResourceSource {
+    fn from(parts: SourceParts) -> Self {
+        Self(Arc::new(parts))
+    }
+}
+
+impl Deref for ResourceSource {
+    type Target = SourceParts;
+
+    fn deref(&self) -> &SourceParts {
+        &self.0
+    }
+}
+
+impl DerefMut for ResourceSource {
+    fn deref_mut(&mut self) -> &mut SourceParts {
+        Arc::make_mut(&mut self.0)
+    }
 }
 
 impl ResourceSource {
@@ -65,7 +92,7 @@ impl ResourceSource {
     }
 
     /// Whether `${NAME}` and `$$` have a meaning in the text.
-    pub const fn substitutes(&self) -> bool {
+    pub fn substitutes(&self) -> bool {
         self.variables.is_some()
     }
 
@@ -74,13 +101,13 @@ impl ResourceSource {
         let file = file.to_owned();
         let label = "document 1".to_owned();
         let text = text.into();
-        Self { file, line: 1, label, text, variables: None, item: None }
+        SourceParts { file, line: 1, label, text, variables: None, item: None }.into()
     }
 
     /// Returns a copy with another text and the same variable values.
     #[must_use]
     pub fn with_text(&self, text: &str) -> Self {
-        Self { text: text.into(), ..self.clone() }
+        SourceParts { text: text.into(), ..SourceParts::clone(self) }.into()
     }
 
     /// Parses the text without substituting variables, or returns `None` if it is invalid. The result may contain

@@ -135,5 +135,5 @@ fn counter_manifest(count: u64) -> Manifest {
 /// The key under which a counter is stored. It poses as a `Consumer` resource whose manifest is just the number.
 fn key(name: &str) -> ResourceKey {
     let [group, kind, namespace] = ["tollgate.dev", "Consumer", "default"].map(str::to_owned);
-    ResourceKey { group, kind, namespace, name: name.to_owned() }
+    ResourceKey::new(&group, &kind, &namespace, name)
 }

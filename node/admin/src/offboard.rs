@@ -9,7 +9,7 @@ use serde_json::json;
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::offboard::{Credentials, OffboardRequest, OffboardResult};
 use tollgate_cluster::formats;
-use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_cluster::state::resources::KeyParts;
 use tollgate_config::created_keys::{ConsumerManifest, KeyOrigin, ORIGINS};
 use tollgate_config::entry::{ResourceMap, Source};
 use tollgate_config::records::Record;
@@ -169,7 +169,8 @@ fn key_changes(
 ) -> Vec<ResourceSource> {
     let consumers = &snapshot.consumers;
     let mut manifests = Vec::new();
-    for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
+    for (key, stored) in of_kind(resources, "Consumer") {
+        let KeyParts { namespace, name, .. } = &**key;
         let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };
         let is_own = is_user(request, consumer.user.as_deref());
         // Another Consumer matters only if it records who has created its keys.

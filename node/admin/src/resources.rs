@@ -13,7 +13,7 @@ use tollgate_admin_types::resources::{
     ChangeResult, ConfigProblem, Location, ResourceList, ResourceStatus, WRITTEN_MEDIA_TYPE, is_kind,
 };
 use tollgate_admin_types::schemas::Manifest;
-use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_cluster::state::resources::{KeyParts, ResourceKey};
 use tollgate_config::ActiveConfig;
 use tollgate_config::edit::EditScope;
 use tollgate_config::entry::{StoredResource, key_of, name_of};
@@ -226,11 +226,7 @@ fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<
     let name = &segments[segments.len() - 1];
     let namespace = if let [_, namespace, _] = segments { namespace } else { "" };
     let found = known_kinds(kind).find_map(|known| {
-        let key = ResourceKey {
-            namespace: namespace.to_owned(),
-            name: name.clone(),
-            ..ResourceKey::first_of(known.group, known.kind)
-        };
+        let key = ResourceKey::new(known.group, known.kind, namespace, name);
         active.view.resources.get(&key).cloned().map(|stored| (key, stored))
     });
     found.ok_or_else(|| {
@@ -252,7 +248,7 @@ fn resource_status(
     let status = status_text(stored, &problems);
     let written = &stored.entry.written;
     let object = written.redacted(principal.audience());
-    let ResourceKey { group, kind, namespace, name } = key.clone();
+    let KeyParts { group, kind, namespace, name } = KeyParts::clone(key);
     ResourceStatus {
         group,
         kind,

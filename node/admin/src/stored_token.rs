@@ -56,5 +56,5 @@ pub(super) fn short_name(name: &ResourceName) -> String {
 
 pub(super) fn key(name: &ResourceName) -> ResourceKey {
     let ResourceName { namespace, name } = name.clone();
-    ResourceKey { group: "tollgate.dev".to_owned(), kind: KIND.to_owned(), namespace, name }
+    ResourceKey::new("tollgate.dev", KIND, &namespace, &name)
 }

@@ -76,7 +76,7 @@ impl Registry {
     pub fn key() -> ResourceKey {
         let group = "internal.tollgate.dev".to_owned();
         let kind = "KubernetesClusters".to_owned();
-        ResourceKey { group, kind, namespace: String::new(), name: "all".to_owned() }
+        ResourceKey::new(&group, &kind, "", "all")
     }
 
     /// The cluster that a node is registered in.
@@ -206,17 +206,17 @@ pub fn is_local_kind(kind: &str) -> bool {
 /// The key under which an object of a cluster is stored. A local object of cluster 2 has `@2` after its API group.
 /// Cluster 0 has no suffix.
 pub(super) fn stored_key(key: &ResourceKey, cluster: ClusterNumber) -> ResourceKey {
-    let mut key = key.clone();
-    if cluster > 0 && is_local_kind(&key.kind) {
-        key.group = format!("{}{CLUSTER_SEPARATOR}{cluster}", key.group);
+    if cluster == 0 || !is_local_kind(&key.kind) {
+        return key.clone();
     }
-    key
+    let group = format!("{}{CLUSTER_SEPARATOR}{cluster}", key.group);
+    ResourceKey::new(&group, &key.kind, &key.namespace, &key.name)
 }
 
 /// The inverse of [`stored_key`].
 pub(super) fn split_key(key: &ResourceKey) -> (ResourceKey, ClusterNumber) {
-    let (group, cluster) = key.group.split_once(CLUSTER_SEPARATOR).unwrap_or((&key.group, ""));
-    (ResourceKey { group: group.to_owned(), ..key.clone() }, cluster.parse().unwrap_or(0))
+    let Some((group, cluster)) = key.group.split_once(CLUSTER_SEPARATOR) else { return (key.clone(), 0) };
+    (ResourceKey::new(group, &key.kind, &key.namespace, &key.name), cluster.parse().unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -145,11 +145,7 @@ pub(super) fn outdated_copies(written: &ResourceMap, defaults: &ResourceMap) -> 
 /// Returns the provider copies that no route references any more.
 pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
     // A provider's resources, including its Secret, all have its name.
-    let secret = |name: &str| ResourceKey {
-        namespace: NAMESPACE.to_owned(),
-        name: name.to_owned(),
-        ..ResourceKey::first_of("", "Secret")
-    };
+    let secret = |name: &str| ResourceKey::new("", "Secret", NAMESPACE, name);
     // `infrastructure` skips Consumers, Budgets and Secrets, which may be very many, so each Secret is looked up by
     // name.
     let mut copies = BTreeSet::new();

@@ -408,7 +408,7 @@ mod tests {
         let mut resources = ResourceMap::new();
         put(&mut resources, apply(&ResourceMap::new(), apply_request(&secret("k", "sk-1"))).unwrap());
         let key = resources.keys().next().unwrap().clone();
-        let absent = ResourceKey { name: "absent".to_owned(), ..key.clone() };
+        let absent = ResourceKey::new(&key.group, &key.kind, &key.namespace, "absent");
         let deleted = delete(&resources, &[key.clone(), key.clone()], EditScope::ApiOnly).unwrap();
         assert_eq!((deleted.changes.len(), deleted.actions["Secret default/k"]), (1, EditAction::Deleted));
         let problems = delete(&resources, &[key.clone(), absent], EditScope::ApiOnly).unwrap_err();

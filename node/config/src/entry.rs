@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_cluster::identity::secret::{DecryptError, Purpose};
 use tollgate_cluster::keyring::Keyring;
 use tollgate_cluster::state::ciphertext::Ciphertext;
-use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
+use tollgate_cluster::state::resources::{KeyParts, MAX_MANIFEST_BYTES, Manifest, ResourceKey};
 use tollgate_crds::{Audience, Loaded, Problem, ProblemKind, ResourceSource, Severity};
 
 /// Version of the entry format. Increment it when older releases could not read new entries.
@@ -300,17 +300,12 @@ pub fn key_of(loaded: &Loaded) -> ResourceKey {
     // The store needs a name. A policy without one is invalid, but it must still be stored: an invalid policy blocks
     // the requests that it might have covered.
     let name = if loaded.name.name.is_empty() { "-" } else { &loaded.name.name };
-    ResourceKey {
-        group: loaded.group().to_owned(),
-        kind: loaded.kind.to_owned(),
-        namespace: loaded.name.namespace.clone(),
-        name: name.to_owned(),
-    }
+    ResourceKey::new(loaded.group(), loaded.kind, &loaded.name.namespace, name)
 }
 
 /// Formats a key as in `Problem::resource`.
 pub fn name_of(key: &ResourceKey) -> String {
-    let ResourceKey { group: _, kind, namespace, name } = key;
+    let KeyParts { group: _, kind, namespace, name } = &**key;
     if namespace.is_empty() { format!("{kind} {name}") } else { format!("{kind} {namespace}/{name}") }
 }
 
@@ -380,7 +375,7 @@ mod tests {
                 (entry, 0),
                 "as earlier releases stored it"
             );
-            let other = ResourceKey { name: "b".to_owned(), ..key };
+            let other = ResourceKey::new(&key.group, &key.kind, &key.namespace, "b");
             assert!(vault.decode(&other, &manifest).is_err(), "moved to another name: {text}");
         }
     }

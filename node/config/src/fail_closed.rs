@@ -187,7 +187,7 @@ mod tests {
                 .collect();
             let added = placeholder_changes(&before, &CompileSettings::NONE, &changes).pop();
             assert_eq!(
-                added.map(|added| added.key.name),
+                added.map(|added| added.key.name.clone()),
                 closed.then(|| PLACEHOLDER_NAME.to_owned()),
                 "{why}"
             );

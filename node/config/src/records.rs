@@ -5,7 +5,7 @@
 //! Secret with such a name from a file or from Kubernetes has no effect.
 
 use serde_json::{Value, json};
-use tollgate_cluster::state::resources::{Expected, ResourceKey};
+use tollgate_cluster::state::resources::{Expected, KeyParts, ResourceKey};
 use tollgate_crds::{Loaded, ResourceSource};
 
 use super::created_keys::ConsumerManifest;
@@ -51,12 +51,12 @@ impl Record {
     pub fn key(self, subject: &str) -> ResourceKey {
         let digest = ring::digest::digest(&ring::digest::SHA256, subject.as_bytes());
         let name = format!("{}{}", self.prefix(), hex::encode(&digest.as_ref()[..16]));
-        ResourceKey { namespace: "default".to_owned(), name, ..ResourceKey::first_of("", "Secret") }
+        ResourceKey::new("", "Secret", "default", &name)
     }
 
     /// The manifest that records `content` for a subject.
     pub fn manifest(self, subject: &str, content: &Value) -> ResourceSource {
-        let ResourceKey { namespace, name, .. } = self.key(subject);
+        let KeyParts { namespace, name, .. } = &*self.key(subject);
         let metadata =
             json!({"namespace": namespace, "name": name, "annotations": {ANNOTATION: content.to_string()}});
         ResourceSource::plain(

@@ -72,10 +72,5 @@ pub fn is_numerous(key: &ResourceKey) -> bool {
 /// The store key of a resource of a known kind.
 pub fn key(kind: &str, namespace: &str, name: &str) -> ResourceKey {
     let known = tollgate_crds::kinds().iter().find(|known| known.kind == kind);
-    ResourceKey {
-        group: known.map_or_default(|known| known.group).to_owned(),
-        kind: kind.to_owned(),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-    }
+    ResourceKey::new(known.map_or_default(|known| known.group), kind, namespace, name)
 }

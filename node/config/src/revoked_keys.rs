@@ -38,7 +38,7 @@ pub fn is_revocation(key: &ResourceKey) -> bool {
 pub fn was_withdrawn(resources: &ResourceMap, hash: &str) -> bool {
     let hash = hash.to_ascii_lowercase();
     let deleted = Record::DeletedKey.key(&hash);
-    [ResourceKey { name: secret_name(&hash), ..deleted.clone() }, deleted]
+    [ResourceKey::new(&deleted.group, &deleted.kind, &deleted.namespace, &secret_name(&hash)), deleted]
         .iter()
         .any(|key| resources.contains_key(key))
 }

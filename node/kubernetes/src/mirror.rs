@@ -263,11 +263,11 @@ impl Mirror {
             let (plan, referred) = self.plan_with(resources, known, Scope::Keys(&keys));
             let planned = keys.len();
             let secrets = previous.differing_secrets(&referred)?.into_iter();
-            keys.extend(secrets.map(|ResourceName { namespace, name }| ResourceKey {
-                namespace,
-                name,
-                ..ResourceKey::first_of("", "Secret")
-            }));
+            keys.extend(
+                secrets.map(|ResourceName { namespace, name }| {
+                    ResourceKey::new("", "Secret", &namespace, &name)
+                }),
+            );
             if keys.len() == planned {
                 return Some((plan, referred));
             }
@@ -302,11 +302,7 @@ impl Mirror {
     /// The Service with this `namespace/name`.
     pub(super) fn service(&self, name: &str) -> Option<&Arc<Object>> {
         let (namespace, name) = name.split_once('/')?;
-        let key = ResourceKey {
-            namespace: namespace.to_owned(),
-            name: name.to_owned(),
-            ..ResourceKey::first_of("", "Service")
-        };
+        let key = ResourceKey::new("", "Service", namespace, name);
         self.object(&key)
     }
 

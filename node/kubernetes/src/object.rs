@@ -61,12 +61,7 @@ impl ObjectParser<'_> {
         }
 
         let group = self.api_version.rsplit_once('/').map_or("", |(group, _)| group);
-        let key = ResourceKey {
-            group: group.to_owned(),
-            kind: self.kind.to_owned(),
-            namespace: text("namespace"),
-            name,
-        };
+        let key = ResourceKey::new(group, self.kind, &text("namespace"), &name);
         let origin =
             Origin { uid: text("uid"), resource_version: text("resourceVersion").parse().unwrap_or(0) };
         let addresses = match fields.get("spec") {

@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
-use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_cluster::state::resources::{KeyParts, ResourceKey};
 use tollgate_config::clusters::Registry;
 use tollgate_config::entry::StoredResource;
 use tollgate_config::resource_map::of_kind;
@@ -162,7 +162,7 @@ impl GatewayService<'_> {
     }
 
     fn labels(&self, shared: &Object) -> Map<String, Value> {
-        let ResourceKey { namespace, name, .. } = self.gateway;
+        let KeyParts { namespace, name, .. } = &**self.gateway;
         let short_name = name[..name.len().min(MAX_NAME_BYTES)].trim_end_matches(['.', '-']);
         let mut labels = self.infrastructure["labels"].as_object().cloned().unwrap_or_default();
         labels.insert(OWNER_LABEL.to_owned(), json!(shared.key.name));

@@ -13,7 +13,7 @@
 //! The *config cluster* supplies all resources. A *standby* cluster has copies, whose statuses say whether they match.
 
 use serde_json::{Value, json};
-use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_cluster::state::resources::{KeyParts, ResourceKey};
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::{ResourceMap, name_of};
 use tollgate_crds::{Listener, Problem, ProblemKind, Severity};
@@ -203,7 +203,7 @@ fn without_pruned_fields(status: &Value, object: &Object) -> Value {
 
 /// Whether Envoy Gateway or Envoy AI Gateway writes the same status fields of this object.
 fn is_written_by_envoy(object: &Object) -> bool {
-    let ResourceKey { group, kind, .. } = &object.key;
+    let KeyParts { group, kind, .. } = &*object.key;
     kind == "Backend"
         || (group == "aigateway.envoyproxy.io" && !matches!(kind.as_str(), "AIGatewayRoute" | "MCPRoute"))
 }

@@ -85,9 +85,5 @@ impl StatusQueue {
 fn key_of_problem(problem: &Problem) -> Option<ResourceKey> {
     let (kind, full_name) = problem.resource.split_once(' ')?;
     let (namespace, name) = full_name.split_once('/')?;
-    Some(ResourceKey {
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-        ..ResourceKey::first_of("tollgate.dev", kind)
-    })
+    Some(ResourceKey::new("tollgate.dev", kind, namespace, name))
 }

@@ -282,7 +282,8 @@ fn objects_of_other_controllers_get_no_status() {
     let mut objects = vec![theirs, gateway(&plain()), route("r", &to_gateway(), "b"), backend("b")];
     assert_eq!(fixture(&objects).reports(), [], "Envoy Gateway reports on objects that it may own");
     objects.push(ours());
-    let kinds: Vec<String> = fixture(&objects).reports().into_iter().map(|report| report.key.kind).collect();
+    let kinds: Vec<String> =
+        fixture(&objects).reports().into_iter().map(|report| report.key.kind.clone()).collect();
     assert_eq!(kinds, ["GatewayClass", "Gateway", "AIGatewayRoute"], "only our objects");
 }
 
@@ -310,7 +311,7 @@ fn a_backlog_of_consumers_is_reported_in_rounds_and_then_only_what_changes() {
     fixture.put(&consumer("late"));
     fixture.store();
     let names: Vec<String> =
-        fixture.reports_from(&mut queue).into_iter().map(|update| update.key.name).collect();
+        fixture.reports_from(&mut queue).into_iter().map(|update| update.key.name.clone()).collect();
     assert_eq!(names, ["b", "late"], "the Budget has lost its warning");
 }
 

@@ -55,7 +55,8 @@ impl QuotaState {
         // `last_budget_id` holds the highest ID issued so far.
         self.accounts.last_budget_id += 1;
         let id = BudgetId(self.accounts.last_budget_id);
-        let entry = self.accounts.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+        let entry =
+            self.accounts.budgets.entry(id).or_insert_with(|| Box::new(BudgetEntry::new(budget.clone())));
         entry.set_overrides(overrides);
         self.accounts.names.insert(budget.name.clone(), id);
         self.broadcast_terms(id);

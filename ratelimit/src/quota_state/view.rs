@@ -5,7 +5,7 @@
 
 use std::ops::{Bound, Range};
 
-use super::accounts::{Bucket, BucketIndex, BudgetEntry, LeaseIndex, Recall, base_capacity};
+use super::accounts::{Bucket, BucketIndex, LeaseIndex, Recall, base_capacity};
 use super::command::{NodeId, SessionId};
 use super::outcome::{LeaseNotification, LeaseRecord, NotificationReason};
 use super::rows::Rows;
@@ -216,7 +216,7 @@ impl QuotaState {
 
     /// A budget's overrides.
     pub fn overrides(&self, budget: BudgetId) -> Overrides {
-        self.accounts.budgets.get(&budget).map_or_default(BudgetEntry::overrides)
+        self.accounts.budgets.get(&budget).map_or_default(|entry| entry.overrides())
     }
 
     /// The usage table.

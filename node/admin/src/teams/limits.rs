@@ -153,7 +153,7 @@ impl TeamBudget<'_> {
             if key != self.key() {
                 self.remove(written);
             }
-            object["metadata"]["name"] = key.name.into();
+            object["metadata"]["name"] = key.name.clone().into();
             set_period(&mut object, every);
         }
         written.apply.push(object);

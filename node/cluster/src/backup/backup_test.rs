@@ -22,7 +22,7 @@ fn member() -> Member {
 
 fn resource() -> ResourceKey {
     let [group, kind, namespace, name] = ["", "Secret", "default", "openai"].map(str::to_owned);
-    ResourceKey { group, kind, namespace, name }
+    ResourceKey::new(&group, &kind, &namespace, &name)
 }
 
 /// A state with a gossip key, an encrypted resource and a segment that is being closed.

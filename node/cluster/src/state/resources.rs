@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -33,9 +34,14 @@ pub struct Capacity {
     pub bytes: u64,
 }
 
-/// Identifies a resource.
+/// Identifies a resource. Clones share their memory, because several maps and the history have each key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ResourceKey {
+#[serde(transparent)]
+pub struct ResourceKey(Arc<KeyParts>);
+
+/// The parts of a [`ResourceKey`], in the order in which keys are sorted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct KeyParts {
     /// The API group, such as `gateway.networking.k8s.io`. Empty for the core group.
     pub group: String,
     /// The kind, such as `HTTPRoute`.
@@ -237,14 +243,32 @@ impl Manifest {
     }
 }
 
+impl Deref for ResourceKey {
+    type Target = KeyParts;
+
+    fn deref(&self) -> &KeyParts {
+        &self.0
+    }
+}
+
 impl ResourceKey {
+    /// The key of the resource with these parts.
+    pub fn new(group: &str, kind: &str, namespace: &str, name: &str) -> Self {
+        Self(Arc::new(KeyParts {
+            group: group.to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }))
+    }
+
     /// A key that sorts directly before those of a kind.
     pub fn first_of(group: &str, kind: &str) -> Self {
-        Self { group: group.to_owned(), kind: kind.to_owned(), namespace: String::new(), name: String::new() }
+        Self::new(group, kind, "", "")
     }
 
     fn check(&self) -> Result<(), Refused> {
-        let Self { group, kind, namespace, name } = self;
+        let KeyParts { group, kind, namespace, name } = &**self;
         for (field, text) in [("group", group), ("kind", kind), ("namespace", namespace), ("name", name)] {
             check_size(field, text.len(), MAX_NAME_BYTES)?;
         }
@@ -259,7 +283,7 @@ impl ResourceKey {
 
 impl fmt::Display for ResourceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group, kind, namespace, name } = self;
+        let KeyParts { group, kind, namespace, name } = &**self;
         write!(f, "{kind}.{group} {namespace}/{name}")
     }
 }

@@ -18,7 +18,7 @@ use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
 use super::ciphertext::Ciphertext;
 use super::history::{AuditEntry, truncate};
-use super::resources::{Edit, Manifest, Resource, ResourceKey, Resources};
+use super::resources::{Edit, KeyParts, Manifest, Resource, ResourceKey, Resources};
 
 /// The oldest revisions are evicted beyond this number, or beyond [`MAX_BYTES`]. The newest is always kept.
 pub const MAX_REVISIONS: usize = 10_000;
@@ -288,7 +288,7 @@ impl Size {
 
 /// The size of one version of a resource.
 fn stored_bytes(key: &ResourceKey, value: Option<&Resource>) -> u64 {
-    let ResourceKey { group, kind, namespace, name } = key;
+    let KeyParts { group, kind, namespace, name } = &**key;
     let key_bytes = group.len() + kind.len() + namespace.len() + name.len();
     key_bytes as u64 + value.map_or(0, |resource| resource.manifest.size())
 }

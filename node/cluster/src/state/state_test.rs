@@ -58,7 +58,7 @@ fn forget(node: u64) -> Proposal {
 
 fn key(name: &str) -> ResourceKey {
     let [group, kind, namespace] = ["tollgate.dev", "Budget", "default"].map(str::to_owned);
-    ResourceKey { group, kind, namespace, name: name.to_owned() }
+    ResourceKey::new(&group, &kind, &namespace, name)
 }
 
 fn edit(name: &str, expects: Expected, text: Option<&str>) -> Edit {

@@ -40,7 +40,8 @@ use crate::window::{Refill, Window};
 /// All budgets, and their open buckets and leases.
 #[derive(Clone, Default)]
 pub(super) struct Accounts {
-    pub(super) budgets: BTreeMap<BudgetId, BudgetEntry>,
+    /// Boxed, because IDs ascend, which leaves half of each tree node empty.
+    pub(super) budgets: BTreeMap<BudgetId, Box<BudgetEntry>>,
     /// The budgets that are not deleted.
     pub(super) names: BTreeMap<String, BudgetId>,
     pub(super) last_budget_id: u32,

@@ -186,7 +186,7 @@ impl Editor<'_> {
         let is_first = self.is_admin() && manifest.successors.bucket_name(name) == name;
         let holder = LimitHolder::key(&self.target.name, name);
         let names: Vec<String> =
-            holder.all(self.resources).filter(|_| is_first).map(|key| key.name).collect();
+            holder.all(self.resources).filter(|_| is_first).map(|key| key.name.clone()).collect();
         (!names.is_empty()).then(|| {
             format!("the key continues the Budgets of an earlier key with its name: {}", names.join(", "))
         })

@@ -215,7 +215,8 @@ impl QuotaState {
         // `last_budget_id` holds the highest ID seen, so that a budget that has not arrived yet can be recognized.
         self.accounts.last_budget_id = self.accounts.last_budget_id.max(id.0);
         if let Some(budget) = budget {
-            let entry = self.accounts.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+            let entry =
+                self.accounts.budgets.entry(id).or_insert_with(|| Box::new(BudgetEntry::new(budget.clone())));
             entry.budget = budget.clone();
             entry.set_overrides(overrides);
             self.borrower_mut().advances.insert(id, advance);

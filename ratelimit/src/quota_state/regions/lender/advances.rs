@@ -174,7 +174,9 @@ impl QuotaState {
     /// Groups refill their own advances of such a bucket, and the leader refills at the rate that is left. Call this
     /// before an advance shrinks, so that the time until now is refilled at the old rate.
     pub(super) fn refill_fast_buckets(&mut self) {
-        if self.follows_format_3() || !self.accounts.budgets.values().any(may_have_fast_buckets) {
+        if self.follows_format_3()
+            || !self.accounts.budgets.values().any(|entry| may_have_fast_buckets(entry))
+        {
             return;
         }
         let fast = self
