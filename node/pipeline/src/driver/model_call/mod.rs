@@ -106,7 +106,9 @@ impl Admitted {
         let client = Arc::new(ClientLink::new(&self.admission.was_sent));
         let request = Request::new(&gateway, plan, self.admission, context);
         let sender = Sender { gateway, call, endpoint, client: Arc::clone(&client) };
-        let forwarding = Forwarding { future: Some(Box::pin(sender.serve(request))), client };
+        // An `async fn` that took `sender` by value would have room for it twice.
+        let future = Box::pin(async move { sender.serve(request).await });
+        let forwarding = Forwarding { future: Some(future), client };
         match stream {
             Some(stream) => waiting::respond(forwarding, stream, has_default_timeouts, context).await,
             None => forwarding.await.map_err(|failed| failed.give_back(context)),
@@ -115,8 +117,8 @@ impl Admitted {
 }
 
 impl Sender {
-    /// Sends the call, and builds the client's response. The call's content is released when this returns.
-    async fn serve(self, mut request: Box<Request>) -> Outcome {
+    /// Sends the call, and builds the client's response.
+    async fn serve(&self, mut request: Box<Request>) -> Outcome {
         let output = self.run_attempts(&mut request).await;
         request.context.is_abandoned = self.client.is_gone.load(Ordering::Relaxed);
         let Relayed { response, unwritten } = match output {
