@@ -301,7 +301,7 @@ impl Pseudonymizer {
     }
 
     /// The pseudonym of a consumer. It keeps the namespace, so that totals by tenant do not change.
-    pub(crate) fn consumer_pseudonym(&self, consumer: &str) -> String {
+    pub fn consumer_pseudonym(&self, consumer: &str) -> String {
         match consumer.split_once('/') {
             Some((namespace, name)) if !is_pseudonym(name) => {
                 format!("{namespace}/{}", self.pseudonym(consumer))

@@ -77,6 +77,10 @@ pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) metrics: metrics::MetricArgs,
 
+    /// Export pseudonyms in traces, instead of the names of users, consumers and budgets.
+    #[arg(long, env = "TOLLGATE_TRACE_PSEUDONYMS")]
+    pub(crate) trace_pseudonyms: bool,
+
     /// Directory for the node's identity, Raft log and journal [default: $XDG_DATA_HOME/tollgate or
     /// ~/.local/share/tollgate].
     #[arg(long, env = "TOLLGATE_DATA", value_name = "DIR")]

@@ -33,7 +33,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 12] = [
     ("Limits",            &["max-", "workers", "body-memory", "client-timeout", "backend-ack-timeout",
                             "admission-wait", "drain-timeout", "kept-turns-size"]),
     ("API keys",          &["delete-expired-keys", "litellm-api"]),
-    ("Logs and metrics",  &["access-log", "metric-", "request-log", "content-"]),
+    ("Logs and metrics",  &["access-log", "metric-", "trace-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert", "health-alerts"]),
     ("Wrapping key",      &["wrapping-", "previous-wrapping-"]),
     ("Backups",           &["backup-"]),

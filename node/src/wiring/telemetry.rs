@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use tollgate_cluster::cluster_metrics;
 use tollgate_history::History;
+use tollgate_logs::pseudonym::Person;
 use tollgate_runtime::stop;
 use tollgate_telemetry::attributes::HeaderAttributes;
 use tollgate_telemetry::extra_labels::ExtraLabels;
 use tollgate_telemetry::metrics::{Gauges, Metrics};
-use tollgate_telemetry::{AccessLog, Sink, Telemetry};
+use tollgate_telemetry::{AccessLog, Sink, SpanNames, Telemetry};
 
 use crate::settings::Run;
 
@@ -28,11 +29,24 @@ pub(super) fn telemetry(
     settings: &Run,
     metrics: Metrics,
     attributes: HeaderAttributes,
-    history: &History,
+    history: &Arc<History>,
 ) -> Result<Arc<Telemetry>, String> {
     let log = access_log(settings, &metrics.gauges())?;
     let stores = (Arc::clone(&history.requests), Arc::clone(&history.incidents));
-    Ok(Telemetry::new((metrics, attributes), log, stores, history.sessions.clone())?)
+    Ok(Telemetry::new(
+        (metrics, attributes),
+        (log, span_names(settings, history)),
+        stores,
+        history.sessions.clone(),
+    )?)
+}
+
+fn span_names(settings: &Run, history: &Arc<History>) -> SpanNames {
+    if !settings.trace_pseudonyms {
+        return SpanNames::Real;
+    }
+    let history = Arc::clone(history);
+    SpanNames::Pseudonyms(Box::new(move || history.pseudonymizer(Person::default())))
 }
 
 fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {

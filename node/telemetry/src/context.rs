@@ -17,7 +17,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::body::Body;
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::{Backend, Rule};
+use tollgate_crds::{Backend, NO_SESSION, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Certainty, Usage};
@@ -120,7 +120,7 @@ pub struct RequestContext {
     /// The request's session, such as an agent's run, as `consumer/id`. It is set only if a feature such as a
     /// per-session budget needs it.
     pub session: Option<Arc<str>>,
-    /// The session that the request's headers name, for the request log. It is set only if `session` is not.
+    /// The session that the request's headers name, for the request log and the span. It is set only if `session` is not.
     pub named_session: Option<Arc<str>>,
     /// The user that a trusted application acts for, if it was read.
     pub end_user: Option<String>,
@@ -141,6 +141,8 @@ pub struct RequestContext {
     pub failed_attempts: Vec<FailedAttempt>,
     /// The span IDs, if the request is traced.
     pub span: Option<Box<SpanIds>>,
+    /// The ledger's tags as a JSON object. They are set only if the request is traced.
+    pub tags: Option<Box<str>>,
     /// How long the reservation took, if the request was admitted.
     pub admission_duration: Option<Duration>,
     pub upstream_request_id: Option<Box<str>>,
@@ -240,6 +242,14 @@ impl RequestContext {
     /// The ID that identifies this request in logs.
     pub fn request_id(&self) -> &str {
         &self.request_id
+    }
+
+    /// The ID of the request's agent session, without its consumer.
+    pub(crate) fn session_id(&self) -> Option<&str> {
+        let session = self.session.as_ref().or(self.named_session.as_ref())?;
+        let (_consumer, id) = session.rsplit_once('/')?;
+        // `NO_SESSION` is the placeholder for requests that name no session.
+        (id != NO_SESSION).then_some(id)
     }
 
     /// The client's API dialect.
@@ -362,6 +372,7 @@ impl RequestContext {
             attempts: 0,
             failed_attempts: Vec::new(),
             span: None,
+            tags: None,
             admission_duration: None,
             upstream_request_id: None,
             client_retry: None,

@@ -37,8 +37,8 @@ use crate::context::RequestContext;
 
 pub use access_log::{AccessLog, Sink};
 pub use context::guardrails;
-pub use traces::SpanContent;
 pub(crate) use traces::SpanIds;
+pub use traces::{SpanContent, SpanNames};
 
 /// The telemetry sinks for finished requests.
 pub struct Telemetry {
@@ -55,12 +55,14 @@ pub struct Telemetry {
 impl Telemetry {
     pub fn new(
         (metrics, attributes): (metrics::Metrics, attributes::HeaderAttributes),
-        access_log: AccessLog,
+        (access_log, span_names): (AccessLog, SpanNames),
         (requests, incidents): (Arc<RequestLog>, Arc<Incidents>),
         sessions: Option<Arc<SessionSpend>>,
     ) -> Result<Arc<Self>, SpawnError> {
-        let traces =
-            traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
+        let traces = traces::TraceExporter::start(
+            &|name| std::env::var(name).ok().filter(|value| !value.is_empty()),
+            span_names,
+        )?;
         Ok(Arc::new(Self { metrics, attributes, access_log, requests, incidents, sessions, traces }))
     }
 

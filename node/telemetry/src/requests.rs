@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::time::Duration;
 
-use tollgate_crds::{NO_SESSION, ResourceName};
+use tollgate_crds::ResourceName;
 use tollgate_identity::consumer::{Consumer, key_name};
 use tollgate_logs::incidents::message;
 use tollgate_logs::requests::{self, GuardrailResult, Request, Tokens};
@@ -58,14 +58,6 @@ fn write_name(buffer: &mut String, name: Option<&ResourceName>) {
     }
 }
 
-/// The ID of the request's agent session, without its consumer.
-fn session_id(context: &RequestContext) -> Option<&str> {
-    let session = context.session.as_ref().or(context.named_session.as_ref())?;
-    let (_consumer, id) = session.rsplit_once('/')?;
-    // `NO_SESSION` is the placeholder for requests that name no session.
-    (id != NO_SESSION).then_some(id)
-}
-
 fn record<'a>(
     context: &'a RequestContext,
     incident: Option<&Incident<'_>>,
@@ -114,7 +106,7 @@ fn record<'a>(
         user: text(known.and_then(|known| known.user.as_deref())),
         end_user: text(context.end_user.as_deref()),
         key: text(key_name(consumer, context.api_key.as_deref())),
-        session: text(session_id(context)),
+        session: text(context.session_id()),
         model: text(Some(&context.original_model)),
         route: route.into(),
         backend: backend.into(),

@@ -1,6 +1,7 @@
 //! Tracing: one span per request, exported with OTLP. It is configured by the standard OpenTelemetry
 //! environment variables. W3C Trace Context links the span to those of the client and the provider.
 
+mod attribution;
 mod collector;
 mod content;
 mod span;
@@ -12,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use tollgate_runtime::threads::{self, SpawnError};
 
+pub use self::attribution::SpanNames;
 use self::collector::{Collector, CollectorError, ExportError, Settings, SettingsError};
 pub use self::content::SpanContent;
 use self::span::Span;
@@ -52,6 +54,7 @@ pub(super) struct TraceExporter {
     ratio: f64,
     /// Whether the parent span's sampling decision overrides `ratio`.
     is_parent_based: bool,
+    names: SpanNames,
     queue: Mutex<Vec<Span>>,
     /// Held during an export, so that the flush at shutdown waits for a periodic export that is in progress.
     export_lock: Mutex<()>,
@@ -75,8 +78,9 @@ enum SetupError {
 impl TraceExporter {
     /// Starts the exporter, or returns `None` if no collector is configured. An unsupported setting disables tracing
     /// but does not stop the node, because platforms often set these variables for all their workloads.
-    pub(super) fn start(env: EnvLookup<'_>) -> Result<Option<Arc<Self>>, SpawnError> {
-        let result = Self::from_env(env).inspect_err(|error| tracing::warn!("tracing is disabled: {error}"));
+    pub(super) fn start(env: EnvLookup<'_>, names: SpanNames) -> Result<Option<Arc<Self>>, SpawnError> {
+        let result =
+            Self::from_env(env, names).inspect_err(|error| tracing::warn!("tracing is disabled: {error}"));
         let Ok(Some(traces)) = result else { return Ok(None) };
 
         let traces = Arc::new(traces);
@@ -87,7 +91,7 @@ impl TraceExporter {
         Ok(Some(traces))
     }
 
-    fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, SetupError> {
+    fn from_env(env: EnvLookup<'_>, names: SpanNames) -> Result<Option<Self>, SetupError> {
         let Some(settings) = Settings::from_env(env)? else { return Ok(None) };
         let sampler = env("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".to_owned());
         let ratio = match sampler.trim_start_matches("parentbased_") {
@@ -104,6 +108,7 @@ impl TraceExporter {
             collector: collector.map_err(|_panic| SetupError::Panicked)??,
             ratio,
             is_parent_based: sampler.starts_with("parentbased_"),
+            names,
             queue: Mutex::default(),
             export_lock: Mutex::default(),
         }))
@@ -165,12 +170,16 @@ impl TraceExporter {
             }
             // A span with content is much larger, so its weight is that of many plain spans.
             let mut batch = Vec::new();
+            let pseudonyms = match &self.names {
+                SpanNames::Real => None,
+                SpanNames::Pseudonyms(of_cluster) => Some(of_cluster()),
+            };
             let mut weight = 0;
             while weight < BATCH_SIZE
                 && let Some(span) = spans.next()
             {
                 weight += span.weight();
-                batch.push(span.into_data());
+                batch.push(span.into_data(pseudonyms.as_ref()));
             }
             self.collector
                 .export(batch)
@@ -218,9 +227,10 @@ mod tests {
         for (sampler, sent, want, why) in rows {
             let set =
                 [("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1"), ("OTEL_TRACES_SAMPLER", sampler)];
-            let traces = TraceExporter::from_env(&|name| {
-                set.iter().find(|one| one.0 == name).map(|one| one.1.to_owned())
-            });
+            let traces = TraceExporter::from_env(
+                &|name| set.iter().find(|one| one.0 == name).map(|one| one.1.to_owned()),
+                SpanNames::Real,
+            );
             let mut headers = HeaderMap::from_iter([(TRACEPARENT, sent.parse().unwrap())]);
             assert_eq!(
                 traces.unwrap().unwrap().begin_span(&mut headers).map(|ids| ids.parent),

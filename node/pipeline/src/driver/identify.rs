@@ -77,8 +77,8 @@ pub(super) async fn caller(
     caller.read_end_user(call);
     context.end_user.clone_from(&caller.end_user);
     context.residency = crate::steps::content::residency(ingress.gateway, &config.snapshot, &caller);
-    // Nothing needed the agent session to be resolved, but the request log still records the one that the headers name.
-    if caller.session.is_none() && ingress.gateway.history.requests.is_on {
+    // Nothing needed the agent session to be resolved, but the request log and the span show the one that the headers name.
+    if caller.session.is_none() && (ingress.gateway.history.requests.is_on || context.span.is_some()) {
         context.named_session =
             sessions::named(&ingress.gateway.lineage, caller.consumer.name(), &call.headers);
     }

@@ -137,6 +137,9 @@ impl Ingress<'_> {
     ) -> Result<Authorized, Refusal> {
         let matched = matched.ok_or_else(|| route::not_found(&call))?;
         context.set_rule(matched.rule());
+        if context.span.is_some() {
+            context.tags = Some(matched.rule().tags.to_json(&call.headers).into());
+        }
         authorize::check(&caller, matched.rule(), &call)?;
         let mut plan = route::plan(self, caller, &matched, &mut call).await?;
         // Routing has added the items that the body refers to, which may name models too.

@@ -8,9 +8,10 @@ use opentelemetry::trace::{Event, SpanContext, SpanId, SpanKind, Status, TraceFl
 use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 use tollgate_api::providers::provider;
-use tollgate_identity::consumer::Consumer;
+use tollgate_logs::pseudonym::Pseudonymizer;
 use tollgate_runtime::clock;
 
+use super::attribution::Attribution;
 use super::{SpanContent, SpanIds};
 use crate::attributes::{Attributes, Signal};
 use crate::context::{EndReason, RequestContext};
@@ -24,6 +25,7 @@ pub(super) struct Span {
     end_time: SystemTime,
     string_attributes: Vec<(&'static str, String)>,
     int_attributes: Vec<(&'static str, u64)>,
+    attribution: Attribution,
     header_attributes: Attributes,
     /// The time, backend and reason of each failed attempt.
     failed_attempts: Vec<(SystemTime, String, &'static str)>,
@@ -54,10 +56,8 @@ impl Span {
             ("url.path", Some(&*context.path)),
             ("error.type", has_failed.then(|| context.end.name())),
             ("tollgate.request_id", Some(context.request_id())),
-            ("tollgate.consumer", context.consumer.as_ref().map(Consumer::name)),
             ("tollgate.route", route.as_deref()),
             ("tollgate.backend", backend_name.as_deref()),
-            ("tollgate.budget", context.budget.as_deref()),
         ];
         let usage = context.usage.map(|(usage, _)| usage);
         let numbers = [
@@ -85,6 +85,7 @@ impl Span {
             end_time: now,
             string_attributes: strings.filter(|(_, text)| !text.is_empty()).collect(),
             int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
+            attribution: Attribution::new(context),
             header_attributes: context.attributes.clone(),
             failed_attempts: failed_attempts.collect(),
             has_failed,
@@ -97,7 +98,7 @@ impl Span {
         if self.content.is_some() { super::BATCH_SIZE / super::BATCH_SIZE_WITH_CONTENT } else { 1 }
     }
 
-    pub(super) fn into_data(self) -> SpanData {
+    pub(super) fn into_data(self, pseudonyms: Option<&Pseudonymizer>) -> SpanData {
         let Self {
             ids,
             name,
@@ -105,6 +106,7 @@ impl Span {
             end_time,
             string_attributes,
             int_attributes,
+            mut attribution,
             header_attributes,
             failed_attempts,
             has_failed,
@@ -114,11 +116,17 @@ impl Span {
         let numbers = int_attributes
             .into_iter()
             .map(|(name, number)| KeyValue::new(name, i64::try_from(number).unwrap_or(i64::MAX)));
-        let mut attributes: Vec<_> = strings.chain(numbers).collect();
-        // An attribute from a request header never replaces a built-in one.
-        for (name, value) in header_attributes.of(Signal::Span) {
-            if attributes.iter().all(|known| known.key.as_str() != name) {
-                attributes.push(KeyValue::new(name.to_owned(), value.to_owned()));
+        if let Some(names) = pseudonyms {
+            attribution.pseudonymize(names);
+        }
+        let mut attributes: Vec<_> = strings.chain(attribution.fixed()).chain(numbers).collect();
+        let from_headers = header_attributes
+            .of(Signal::Span)
+            .map(|(name, value)| KeyValue::new(name.to_owned(), value.to_owned()));
+        // Of several attributes with one name, the first counts.
+        for attribute in from_headers.chain(attribution.defaults(start_time)) {
+            if attributes.iter().all(|known| known.key != attribute.key) {
+                attributes.push(attribute);
             }
         }
         if let Some(content) = content {
