@@ -114,6 +114,11 @@ impl Pool {
         Ok(permit)
     }
 
+    /// Whether the pool has room for `used`, of which one principal holds `held`.
+    fn fits(&self, held: Option<usize>, used: usize) -> bool {
+        used <= self.limit && held.is_none_or(|held| self.allows(held, used))
+    }
+
     /// Whether one principal may hold `held` while all principals together hold `used`.
     fn allows(&self, held: usize, used: usize) -> bool {
         held <= self.min_share || is_fair_share(held, self.limit.saturating_sub(used))
@@ -136,10 +141,13 @@ impl Permit {
         Self { pool: Arc::clone(&self.pool), principal: self.principal.clone(), amount: 0 }
     }
 
-    /// Another permit of the same pool and principal, for `amount`.
+    /// Another permit of the same pool and principal, for `amount`. It is needed together with this one.
     pub fn more(&self, amount: usize) -> Result<Self, Full> {
         let mut permit = self.sibling();
-        permit.grow(amount)?;
+        permit.grow(amount).map_err(|full| {
+            let shortage = self.permanent_shortage(self.amount + amount).unwrap_or(full.shortage);
+            Full { shortage, ..full }
+        })?;
         Ok(permit)
     }
 
@@ -199,11 +207,12 @@ impl Permit {
         }
         let counter = &principal.0[self.pool.resource as usize];
         let held = counter.fetch_add(self.amount, Ordering::Relaxed) + self.amount;
+        self.principal = Some(principal.clone());
         let result = if self.amount == 0 { Ok(()) } else { self.check(Some(held), self.pool.used()) };
         if result.is_err() {
             counter.fetch_sub(self.amount, Ordering::Relaxed);
+            self.principal = None;
         }
-        self.principal = result.is_ok().then(|| principal.clone());
         result
     }
 
@@ -231,23 +240,19 @@ impl Permit {
     /// Checks the amounts that this permit's principal (`held`) and all principals (`used`) would hold.
     fn check(&self, held: Option<usize>, used: usize) -> Result<(), Full> {
         let pool = &*self.pool;
-        let fits =
-            |held: Option<usize>, used| used <= pool.limit && held.is_none_or(|held| pool.allows(held, used));
-        if fits(held, used) {
+        if pool.fits(held, used) {
             return Ok(());
         }
-
-        // If the permit would not fit even in an empty pool, a retry cannot help, and the request is refused as too
-        // large. That does not apply to a single unit, such as one connection.
-        let fits_alone = fits(held.map(|_| self.amount), self.amount);
-        let shortage = if self.amount > 1 && !fits_alone {
-            Shortage::Never { needed: self.amount }
-        } else if used > pool.limit {
-            Shortage::Node
-        } else {
-            Shortage::Share
-        };
+        let for_now = if used > pool.limit { Shortage::Node } else { Shortage::Share };
+        let shortage = self.permanent_shortage(self.amount).unwrap_or(for_now);
         Err(Full { resource: pool.resource, limit: pool.limit, shortage })
+    }
+
+    /// If `needed` would not fit even in an empty pool, a retry cannot help, and the request is refused as too large.
+    /// That does not apply to a single unit, such as one connection.
+    fn permanent_shortage(&self, needed: usize) -> Option<Shortage> {
+        let held = self.principal.as_ref().map(|_| needed);
+        (needed > 1 && !self.pool.fits(held, needed)).then_some(Shortage::Never { needed })
     }
 }
 
@@ -329,6 +334,19 @@ mod tests {
         for parsing in waiting {
             parsing.await.unwrap();
         }
+    }
+
+    #[test]
+    fn a_copy_that_can_never_fit_beside_its_original_is_too_large() {
+        let pool = Pool::with_min_share(Resource::Memory, 800, 10);
+        let mut body = pool.empty_permit();
+        body.assign(&Principals::default().get("a")).unwrap();
+        body.grow(200).unwrap();
+        let shortage = |amount| body.more(amount).err().map(|full| full.shortage);
+        assert_eq!(shortage(501), Some(Shortage::Never { needed: 701 }));
+        assert_eq!(shortage(500), None);
+        let _another_request = body.more(1).unwrap();
+        assert_eq!(shortage(500), Some(Shortage::Share), "a retry can succeed");
     }
 
     #[test]

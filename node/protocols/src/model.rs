@@ -84,17 +84,14 @@ async fn adapt(
 
     // Collects the fields that the conversion leaves out.
     let mut dropped = Dropped::default();
-    let memory = call.memory.sibling();
-    let original = call.body.clone();
-    let convert = || {
-        let body = adapter.request(&mut call.headers, std::mem::take(&mut call.body), &mut dropped);
-        call.body = body
-            .map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
-        parse(call, target)
-    };
-    let (peek, _parsing_memory) = memory.parse(&original, convert).await?;
+    let Call { memory, body, headers, .. } = call;
+    let convert = || adapter.request(headers, body.clone(), &mut dropped);
+    let (converted, _parsing_memory) = memory.parse(body, convert).await?;
+    call.body = converted
+        .map_err(|Untranslatable { message, param }| Refusal::Malformed(Malformed { message, param }))?;
+    let peek = call.memory.owner().run_sized(Effort::Skim, call.body.len(), || parse(call, target)).await?;
 
-    let mut peek = Peek { dropped, ..peek? };
+    let mut peek = Peek { dropped, ..peek };
     // Later steps must know how this request differs from one that a client sent in the dialect itself.
     adapter.mark(&mut peek);
     Ok(peek)
