@@ -39,12 +39,13 @@ pub use problem::{
 pub use resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
     BackendTlsPolicySpec, BackendTrafficPolicySpec, BillMappingSpec, BilledTokenType, BillingAccountSpec,
-    BudgetSpec, CapacitySpec, ChargeKind, ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec,
-    ContentLogSpec, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec,
-    GatewayConfigSpec, GatewaySpec, GuardrailAction, GuardrailSpec, HttpRouteSpec, InferenceObjectiveSpec,
-    InferencePoolSpec, Kind, LimitedTo, McpRouteSpec, NamespaceContent, OnFull, PodContent, PriceListSpec,
-    QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, ReportProvider, Resource, SecretContent,
-    SecurityPolicySpec, ServiceSpec, SignInSpec, SpanConvention, TeamSpec, Unreadable, crd_yaml, kinds,
+    BudgetSpec, CacheSharing, CachedOperation, CapacitySpec, ChargeKind, ClientTrafficPolicySpec,
+    ConfigMapContent, ConsumerSpec, ContentLogSpec, EndpointSliceContent, EnvoyProxySpec,
+    ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec, GatewaySpec, GuardrailAction, GuardrailSpec,
+    HttpRouteSpec, InferenceObjectiveSpec, InferencePoolSpec, Kind, LimitedTo, McpRouteSpec,
+    NamespaceContent, OnFull, PodContent, PriceListSpec, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy,
+    ReportProvider, Resource, ResponseCacheSpec, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec,
+    SpanConvention, TeamSpec, Unreadable, crd_yaml, kinds,
 };
 pub use schema::{Audience, REDACTED, may_be_key, redact_url, yaml_of};
 pub use snapshot::{
@@ -64,10 +65,10 @@ pub use snapshot::{
     ModelUse, NO_SESSION, NameFilter, Network, ObjectIds, ObjectPolicy, ObjectSharing, Objective, OidcClient,
     OpenAiFederation, OwnPrices, PathChange, Permissions, Person, Picker, PickerFailureMode, Policy, Price,
     PriceOrigin, PriceTable, Probe, Protocol, Proxy, ProxyCredentials, Quota, Redirect, ReferenceSet,
-    RequestScope, ReservationMode, ResourceName, Retirement, RetryPolicy, Role, Roots, RouteTable, Rule,
-    Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, Successor, Tags, Team, TeamTable,
-    TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names,
-    is_pool, key_identity,
+    RequestScope, ReservationMode, ResourceName, ResponseCache, Retirement, RetryPolicy, Role, Roots,
+    RouteTable, Rule, Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, SpecVersion, Successor,
+    Tags, Team, TeamTable, TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict,
+    certificate_names, is_pool, key_identity,
 };
 pub use tls_provider::tls_provider;
 pub use variable_names::is_unexpanded_variable;

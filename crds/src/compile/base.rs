@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
 use super::consumers::{ConsumerCheck, teams};
-use super::content::{content_logs, guardrails};
+use super::content::{content_logs, guardrails, response_caches};
 use super::context::Context;
 use super::endpoints::UpstreamResolver;
 use super::http_routes::HttpTableBuilder;
@@ -79,6 +79,7 @@ impl Base {
             teams: Arc::new(teams),
             guardrails,
             content_logs,
+            response_caches: response_caches::compile(&context, &mut checks, &mut problems),
             billing_accounts: billing_accounts::compile(&index, &routing.backends, &mut problems),
             bill_rules: bill_mappings::compile(&index, &mut problems),
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),

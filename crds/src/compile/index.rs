@@ -20,8 +20,8 @@ use crate::resources::{
     ClientTrafficPolicySpec, ConfigMapContent, ContentLogSpec, EndpointSliceContent, EnvoyProxySpec,
     ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec, GatewaySpec, GuardrailSpec, HttpRouteSpec,
     InferenceObjectiveSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
-    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
-    SecurityPolicySpec, ServiceSpec, SignInSpec, TeamSpec,
+    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, ResponseCacheSpec,
+    SERVICE_LABEL, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec, TeamSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
@@ -90,6 +90,7 @@ pub(super) struct Index<'a> {
     pub(super) capacities: Entries<'a, CapacitySpec>,
     pub(super) guardrails: Entries<'a, GuardrailSpec>,
     pub(super) content_logs: Entries<'a, ContentLogSpec>,
+    pub(super) response_caches: Entries<'a, ResponseCacheSpec>,
     pub(super) objectives: Entries<'a, InferenceObjectiveSpec>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) billing_accounts: Entries<'a, BillingAccountSpec>,
@@ -153,6 +154,7 @@ impl<'a> Index<'a> {
                 Resource::Secret(_) | Resource::Consumer(_) | Resource::Budget(_) => true,
                 Resource::Capacity(spec) => index.capacities.add(loaded, spec),
                 Resource::ContentLog(spec) => index.content_logs.add(loaded, spec),
+                Resource::ResponseCache(spec) => index.response_caches.add(loaded, spec),
                 Resource::Guardrail(spec) => index.guardrails.add(loaded, spec),
                 Resource::InferenceObjective(spec) => index.objectives.add(loaded, spec),
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),

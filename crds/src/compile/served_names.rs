@@ -186,15 +186,17 @@ impl KnownNames {
         }
     }
 
-    /// The warnings about the models in the `match` of Guardrails and ContentLogs, and about the limits of Teams.
+    /// The warnings about the models in the `match` of the policies on content, and about the limits of Teams.
     pub(super) fn unmatched_models(&self, index: &Index<'_>) -> Vec<Problem> {
         let guardrails = index.guardrails.iter().map(|entry| (entry.loaded, model_names(&entry.spec.covers)));
         let logs = index.content_logs.iter().map(|entry| (entry.loaded, model_names(&entry.spec.covers)));
+        let caches =
+            index.response_caches.iter().map(|entry| (entry.loaded, model_names(&entry.spec.covers)));
         let teams = index.teams.iter().map(|Entry { loaded, spec }| {
             (loaded, names_in(loaded, "spec", &spec.limited_to, &spec.model_aliases))
         });
         let mut warnings = Vec::new();
-        for (loaded, names) in guardrails.chain(logs).chain(teams) {
+        for (loaded, names) in guardrails.chain(logs).chain(caches).chain(teams) {
             for (field, name) in names.into_iter().filter(|(_, name)| !self.has(name)) {
                 warnings.push(loaded.unmatched(&field, &name.pattern, name.list.expected()));
             }

@@ -51,6 +51,7 @@ mod quota_policy;
 mod reference;
 mod reference_grant;
 mod rejected_policy;
+mod response_cache;
 mod secret;
 mod security_policy;
 mod service;
@@ -92,6 +93,7 @@ pub use price_list::PriceListSpec;
 pub use quota_policy::QuotaPolicySpec;
 pub use reference_grant::ReferenceGrantSpec;
 pub use rejected_policy::RejectedPolicy;
+pub use response_cache::{CacheSharing, CachedOperation, ResponseCacheSpec};
 pub use secret::SecretContent;
 pub use security_policy::SecurityPolicySpec;
 pub use service::ServiceSpec;
@@ -260,6 +262,8 @@ pub enum Resource {
     Capacity(Box<CapacitySpec>),
     /// Tollgate: which prompts and responses are stored.
     ContentLog(Box<ContentLogSpec>),
+    /// A ResponseCache.
+    ResponseCache(Box<ResponseCacheSpec>),
     /// Tollgate: content checks for requests and responses.
     Guardrail(Box<GuardrailSpec>),
     /// A named priority for the requests to an InferencePool (llm-d).
@@ -283,7 +287,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 36] {
+pub(crate) fn definitions() -> [Definition; 37] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -315,6 +319,7 @@ pub(crate) fn definitions() -> [Definition; 36] {
         capacity::definition(),
         guardrail::definition(),
         content_log::definition(),
+        response_cache::definition(),
         price_list::definition(),
         billing_account::definition(),
         bill_mapping::definition(),

@@ -59,7 +59,9 @@ pub use clouds::{
     Aws, AwsCaller, AwsFederation, AwsKeys, AwsRole, AwsSource, AzureApp, AzureAppCredential, Google,
     GoogleAccount, GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
 };
-pub use content::{ContentLog, Coverage, Guardrail, GuardrailRule, GuardrailService};
+pub use content::{
+    ContentLog, Coverage, Guardrail, GuardrailRule, GuardrailService, ResponseCache, SpecVersion,
+};
 pub use cost::{Cost, CostInputs, EvalError};
 pub use early_headers::EarlyHeaders;
 pub use egress::{Egress, Proxy, ProxyCredentials};
@@ -138,6 +140,8 @@ pub struct Snapshot {
     pub guardrails: Arc<[Arc<Guardrail>]>,
     /// The ContentLogs, including invalid ones that refuse requests.
     pub content_logs: Arc<[Arc<ContentLog>]>,
+    /// The valid ResponseCaches. A request uses the first that covers it.
+    pub response_caches: Arc<[Arc<ResponseCache>]>,
     /// Limits where each tenant's Consumers and token issuers can authenticate.
     pub tenants: Arc<TenantTable>,
     /// The provider accounts whose usage reports can be compared with the ledger.
@@ -305,6 +309,7 @@ impl Snapshot {
         self.quota.depends_on_end_user()
             || self.guardrails.iter().any(|guardrail| guardrail.coverage.uses_end_user())
             || self.content_logs.iter().any(|log| log.coverage.uses_end_user())
+            || self.response_caches.iter().any(|cache| cache.coverage.uses_end_user())
     }
 
     /// Whether a Guardrail or a ContentLog covers only some models.

@@ -5,8 +5,8 @@ use tollgate_ratelimit::selector::Dimension;
 use super::Snapshot;
 
 impl Snapshot {
-    /// The values without a wildcard that Teams, Budgets, Guardrails, ContentLogs, Capacities and the SignIn name in
-    /// this dimension, in that order. A value may be repeated.
+    /// The values without a wildcard that Teams, Budgets, Guardrails, ContentLogs, ResponseCaches, Capacities and the
+    /// SignIn name in this dimension, in that order. A value may be repeated.
     pub fn names_in_policies(&self, dimension: Dimension) -> impl Iterator<Item = &str> {
         let is_team = dimension == Dimension::Team;
         let of_teams = self.teams.all().map(|(name, _)| name).filter(move |_| is_team);
@@ -19,6 +19,7 @@ impl Snapshot {
             .map(|compiled| &compiled.budget.covers)
             .chain(self.guardrails.iter().map(|guardrail| &guardrail.coverage.selector))
             .chain(self.content_logs.iter().map(|log| &log.coverage.selector))
+            .chain(self.response_caches.iter().map(|cache| &cache.coverage.selector))
             .chain(classes.map(|class| &class.requests));
         let of_selectors = selectors
             .flat_map(|selector| &selector.matchers)

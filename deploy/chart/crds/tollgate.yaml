@@ -1621,6 +1621,246 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  name: responsecaches.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: ResponseCache
+    listKind: ResponseCacheList
+    plural: responsecaches
+    singular: responsecache
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "Answers a request that is exactly like an earlier one with that one's response, at no cost."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "Answers a request that is exactly like an earlier one with that one's response, at no cost."
+            properties:
+              generation:
+                description: Any text. Change it to stop serving the responses that are stored.
+                maxLength: 256
+                type: string
+              ignoredHeaders:
+                description: "Further request headers that do not affect the response, such as a proxy's request ID. A name may end in `*`."
+                items:
+                  pattern: "^[A-Za-z0-9_.-]{1,128}\\*?$"
+                  type: string
+                maxItems: 64
+                type: array
+              match:
+                description: "Selects the requests, as in a Budget. Defaults to all."
+                properties:
+                  apiKey:
+                    description: "The name of an API key, usually together with `consumer`. A key that has replaced another one has the name of the first key that was replaced."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  backends:
+                    description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  consumer:
+                    description: "The Consumer, as `namespace/name`, or as a name in the Budget's namespace."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  endUser:
+                    description: "The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's name is used as the end user."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  headers:
+                    description: Request headers that must all match. At most 16.
+                    items:
+                      description: A header condition.
+                      properties:
+                        name:
+                          description: Name of the header.
+                          maxLength: 256
+                          minLength: 1
+                          pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
+                          type: string
+                        value:
+                          description: "The value to match. `*` matches any sequence of characters."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  labels:
+                    additionalProperties:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    description: Labels that the consumer must have. At most 8.
+                    maxProperties: 8
+                    type: object
+                  models:
+                    description: The requested model must match one of these. At most 256.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  organization:
+                    description: "The consumer's organization."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  routes:
+                    description: "The selected AIGatewayRoute must match one of these, given as `namespace/name` or as a name in the Budget's namespace. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  team:
+                    description: "The consumer's team."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  user:
+                    description: "The consumer's user."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                type: object
+              maxMessages:
+                description: A conversation with more messages is not cached. Defaults to no limit.
+                format: int64
+                maximum: 4294967295
+                minimum: 1
+                type: integer
+              maxSize:
+                description: A larger response is not stored. Up to 32Mi. Defaults to 4Mi.
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be an integer with an optional unit such as Mi or M
+                  rule: "type(self) == string ? self.matches(r\"^[1-9][0-9]*([EPTGMK]i|[EPTGMk])?$\") : type(self) == int"
+              maxWait:
+                description: "How long a request waits for the response to an identical one. Defaults to 25s for a stream, and otherwise 5m."
+                pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                type: string
+              operations:
+                description: The kinds of request that are cached. Defaults to all.
+                items:
+                  description: A kind of request that can be cached.
+                  enum:
+                  - Chat
+                  - Completions
+                  - Embeddings
+                  - Rerank
+                  type: string
+                maxItems: 4
+                minItems: 1
+                type: array
+                x-kubernetes-list-type: set
+              sharing:
+                description: Who gets a stored response. Defaults to Consumer.
+                enum:
+                - Consumer
+                - Team
+                type: string
+              timeout:
+                description: "How long a request waits for the node that stores its entry, before it counts as a miss. Defaults to 250ms."
+                pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                type: string
+              tools:
+                description: Also caches conversations that offer tools or contain tool calls. Tools that the provider runs stay excluded.
+                type: boolean
+              ttl:
+                description: "How long a response is served, such as `10m` or `7d`. Defaults to 1h."
+                pattern: "^[1-9][0-9]{0,4}[dhms]$"
+                type: string
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
   name: pricelists.tollgate.dev
 spec:
   group: tollgate.dev

@@ -78,10 +78,10 @@ rules:
   - quotapolicies/status
   verbs: [patch]
 - apiGroups: [tollgate.dev]
-  resources: [consumers, teams, budgets, capacities, guardrails, contentlogs, pricelists, billingaccounts, billmappings, signins, admintokens]
+  resources: [consumers, teams, budgets, capacities, guardrails, contentlogs, responsecaches, pricelists, billingaccounts, billmappings, signins, admintokens]
   verbs: [list, watch]
 - apiGroups: [tollgate.dev]
-  resources: [consumers/status, teams/status, budgets/status, capacities/status, guardrails/status, contentlogs/status, pricelists/status, billingaccounts/status, billmappings/status, signins/status, admintokens/status]
+  resources: [consumers/status, teams/status, budgets/status, capacities/status, guardrails/status, contentlogs/status, responsecaches/status, pricelists/status, billingaccounts/status, billmappings/status, signins/status, admintokens/status]
   verbs: [patch]
 - apiGroups: [gateway.networking.k8s.io]
   resources: [gatewayclasses, gateways, httproutes, backendtlspolicies, referencegrants]

@@ -30,7 +30,7 @@ use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
 use crate::revocation::Revocation;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
-const NON_ROUTING_KINDS: [&str; 16] = [
+const NON_ROUTING_KINDS: [&str; 17] = [
     "Team",
     "BillMapping",
     "BillingAccount",
@@ -39,6 +39,7 @@ const NON_ROUTING_KINDS: [&str; 16] = [
     "Capacity",
     "Guardrail",
     "ContentLog",
+    "ResponseCache",
     "PriceList",
     "SignIn",
     "AdminToken",

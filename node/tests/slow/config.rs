@@ -135,6 +135,7 @@ async fn crds_are_printed() {
         "Capacity",
         "Guardrail",
         "ContentLog",
+        "ResponseCache",
         "PriceList",
         "BillingAccount",
         "BillMapping",

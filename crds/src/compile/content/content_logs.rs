@@ -6,19 +6,17 @@
 
 use std::sync::Arc;
 
-use super::coverage;
+use super::{coverage, max_size};
 use crate::compile::consumers::ConsumerCheck;
 use crate::compile::context::Context;
 use crate::compile::index::Entry;
 use crate::compile::roles::period;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
-use crate::resources::{ContentLogSpec, ContentOnFull, QuantityText};
+use crate::resources::{ContentLogSpec, ContentOnFull};
 use crate::snapshot::ContentLog;
 
 const DEFAULT_RETENTION: &str = "7d";
-const DEFAULT_MAX_BYTES: u64 = 4 << 20;
-const MAX_BYTES: u64 = 32 << 20;
 
 /// Compiles the ContentLogs, sorted by name. `checks` collects the patterns that should match a Consumer, which are
 /// checked once the Consumers are known.
@@ -60,12 +58,7 @@ fn read(
 ) -> ContentLog {
     let ContentLogSpec { covers, sample_percent, retention, max_size, on_full, export, spans } = spec;
 
-    let max_bytes = read_max_bytes(max_size.as_ref());
-    if max_bytes.is_none()
-        && let Some(size) = max_size
-    {
-        problems.push(loaded.problem("spec.maxSize", excerpt(size), "from 1 byte to 32Mi"));
-    }
+    let max_bytes = max_size::read(loaded, max_size.as_ref(), problems);
     let retention = period(retention.as_deref().unwrap_or(DEFAULT_RETENTION));
 
     ContentLog {
@@ -79,18 +72,6 @@ fn read(
         is_exported: *export,
         spans: spans.clone(),
     }
-}
-
-/// Reads `maxSize`. Returns `None` if it is invalid.
-fn read_max_bytes(max_size: Option<&QuantityText>) -> Option<usize> {
-    let bytes = match max_size {
-        Some(size) => size.bytes()?,
-        None => DEFAULT_MAX_BYTES,
-    };
-    if !(1..=MAX_BYTES).contains(&bytes) {
-        return None;
-    }
-    usize::try_from(bytes).ok()
 }
 
 /// Whether a rejected ContentLog sets `onFull` to anything but `Drop`. That may be a misspelled `Refuse`.

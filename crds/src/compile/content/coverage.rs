@@ -1,4 +1,4 @@
-//! Compiles the `match` of a Guardrail or a ContentLog.
+//! Compiles the `match` of a Guardrail, a ContentLog or a ResponseCache.
 //!
 //! The result is a `Coverage`: the set of requests that the resource applies to. `match` has the same fields as in a
 //! Budget.

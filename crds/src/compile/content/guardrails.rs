@@ -18,7 +18,7 @@ use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
     DetectorName, GuardrailAction, GuardrailRuleSpec, GuardrailSpec, RoleName, Scanners, Unreadable,
 };
-use crate::snapshot::{Coverage, Guardrail, GuardrailRule};
+use crate::snapshot::{Coverage, Guardrail, GuardrailRule, SpecVersion};
 
 /// Compiles the Guardrails, including invalid ones, sorted by name. `checks` collects the patterns that should match a
 /// Consumer, which are checked once the Consumers are known.
@@ -59,6 +59,7 @@ pub(in crate::compile) fn compile(
 fn without_rules(loaded: &Loaded, coverage: Coverage) -> Guardrail {
     Guardrail {
         name: loaded.name.to_string().into(),
+        version: SpecVersion::of(loaded),
         rules: Vec::new(),
         scanners: Scanners::default(),
         coverage,

@@ -11,6 +11,7 @@
 //! | Capacity | covers only the tenant's backends | `quota::capacities` |
 //! | ContentLog | is rejected | `content::content_logs` |
 //! | Guardrail | covers only the tenant's Consumers and routes | `content::guardrails` |
+//! | ResponseCache | covers only the tenant's Consumers and routes | `content::response_caches` |
 //! | PriceList | prices only the tenant's backends | `quota::prices` |
 //! | Team | binds only the tenant's Consumers | `consumers::teams` |
 //! | Gateway | takes no port or hostname from another namespace | `listener_conflicts` |

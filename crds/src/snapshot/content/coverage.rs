@@ -1,4 +1,4 @@
-//! The calls that a Guardrail or a ContentLog applies to.
+//! The calls that a Guardrail, a ContentLog or a ResponseCache applies to.
 
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 

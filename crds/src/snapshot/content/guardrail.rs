@@ -9,7 +9,7 @@ use std::time::Duration;
 use tollgate_guardrails::service::Protocol;
 use tollgate_guardrails::{Phase, Role, Scanner};
 
-use super::Coverage;
+use super::{Coverage, SpecVersion};
 use crate::resources::{ApplyTo, GuardrailAction, Scanners, Unreadable};
 use crate::snapshot::{Backend, Sensitive};
 
@@ -18,6 +18,8 @@ use crate::snapshot::{Backend, Sensitive};
 pub struct Guardrail {
     /// The Guardrail's name, as `namespace/name`.
     pub name: Arc<str>,
+    /// Responses that were cached under another version are not served.
+    pub version: SpecVersion,
     /// The rules. Empty if the Guardrail is invalid, in which case the requests that it covers are refused.
     pub rules: Vec<Arc<GuardrailRule>>,
     /// The scanner for the built-in rules of each phase.

@@ -20,6 +20,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static str, Vec<Value>)> {
     all.push(("capacities", "v1alpha1", capacities()));
     all.push(("guardrails", "v1alpha1", guardrails()));
     all.push(("contentlogs", "v1alpha1", content_logs()));
+    all.push(("responsecaches", "v1alpha1", response_caches()));
     all.push(("billingaccounts", "v1alpha1", billing_accounts()));
     all.push(("billmappings", "v1alpha1", bill_mappings()));
     all.push(("pricelists", "v1alpha1", prices()));
@@ -267,6 +268,13 @@ fn content_logs() -> Vec<Value> {
         json!({"match": {"team": "t"}, "samplePercent": 10, "retention": "30d", "maxSize": "1Mi", "onFull": "Refuse",
         "export": true, "spans": ["OpenTelemetry"]}),
     ]
+}
+
+fn response_caches() -> Vec<Value> {
+    vec![json!({
+        "match": {"team": "t"}, "ttl": "10m", "sharing": "Team", "operations": ["Chat"], "tools": true, "maxMessages": 4,
+        "maxSize": "1Mi", "ignoredHeaders": ["x-trace-*"], "timeout": "1s", "maxWait": "5s", "generation": "2",
+    })]
 }
 
 fn billing_accounts() -> Vec<Value> {
