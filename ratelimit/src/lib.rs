@@ -41,6 +41,6 @@ pub mod wallet;
 pub mod window;
 pub mod wire;
 
-pub use quota_state::rows::{Row, RowKey, Rows};
+pub use quota_state::rows::{Row, RowKey, Rows, Savings};
 pub use quota_state::{QuotaState, command::Command, outcome::Outcome};
 pub use usage::{Certainty, Usage};

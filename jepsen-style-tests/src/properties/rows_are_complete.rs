@@ -11,7 +11,7 @@ use tollgate_ratelimit::{Row, RowKey};
 
 use super::Violation;
 use crate::world::World;
-use crate::world::cost::row_key;
+use crate::world::cost::{row_key, saved_tokens};
 use crate::world::sent::ExpectedRecord;
 
 const PROPERTY: &str = "rows are complete";
@@ -24,6 +24,7 @@ struct Sums {
     known_tokens: i64,
     unknown_requests: i64,
     unknown_tokens: i64,
+    saved_tokens: i64,
 }
 
 /// What the quota state has recorded for one key, and the range that it should be in.
@@ -57,9 +58,12 @@ pub(super) fn check_sent(world: &World) -> Result<(), Violation> {
     }
     for request in &world.truth.requests {
         let sums = match request.expected {
-            ExpectedRecord::Cost(tokens) => {
-                Sums { known_requests: 1, known_tokens: tokens.cast_signed(), ..Sums::default() }
-            }
+            ExpectedRecord::Cost(tokens) => Sums {
+                known_requests: 1,
+                known_tokens: tokens.cast_signed(),
+                saved_tokens: saved_tokens(tokens).cast_signed(),
+                ..Sums::default()
+            },
             ExpectedRecord::Unknown(tokens) => {
                 Sums { unknown_requests: 1, unknown_tokens: tokens.cast_signed(), ..Sums::default() }
             }
@@ -117,6 +121,7 @@ impl Sums {
             known_tokens: (row.usage.total - row.unknown_usage.total).cast_signed(),
             unknown_requests: row.unknown_requests.cast_signed(),
             unknown_tokens: row.unknown_usage.total.cast_signed(),
+            saved_tokens: row.saved.tokens.cast_signed(),
         }
     }
 
@@ -125,6 +130,7 @@ impl Sums {
         self.known_tokens += other.known_tokens;
         self.unknown_requests += other.unknown_requests;
         self.unknown_tokens += other.unknown_tokens;
+        self.saved_tokens += other.saved_tokens;
     }
 
     const fn subtract(&mut self, other: Self) {
@@ -132,13 +138,15 @@ impl Sums {
         self.known_tokens -= other.known_tokens;
         self.unknown_requests -= other.unknown_requests;
         self.unknown_tokens -= other.unknown_tokens;
+        self.saved_tokens -= other.saved_tokens;
     }
 
-    /// Whether each of the four sums is at most that of `other`.
+    /// Whether each of the sums is at most that of `other`.
     const fn is_at_most(self, other: Self) -> bool {
         self.known_requests <= other.known_requests
             && self.known_tokens <= other.known_tokens
             && self.unknown_requests <= other.unknown_requests
             && self.unknown_tokens <= other.unknown_tokens
+            && self.saved_tokens <= other.saved_tokens
     }
 }

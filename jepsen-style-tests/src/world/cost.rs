@@ -1,7 +1,7 @@
 //! Converts a token count to usage, cost and every budget unit.
 
 use tollgate_ratelimit::unit::{Amount, Measured, Unit};
-use tollgate_ratelimit::{Row, RowKey, Usage};
+use tollgate_ratelimit::{Row, RowKey, Savings, Usage};
 
 /// Nano-dollars per token.
 pub(super) const PRICE: u64 = 50;
@@ -54,5 +54,17 @@ pub(crate) fn row_key(user: u64) -> RowKey {
 
 /// The usage row of one request with `tokens` tokens.
 pub(super) fn row(tokens: u64) -> Row {
-    Row { requests: 1, usage: usage(tokens), cost_nano_usd: tokens * PRICE, prices: 1, ..Row::default() }
+    Row {
+        requests: 1,
+        usage: usage(tokens),
+        cost_nano_usd: tokens * PRICE,
+        prices: 1,
+        saved: Savings { tokens: saved_tokens(tokens), ..Savings::default() },
+        ..Row::default()
+    }
+}
+
+/// The savings in the row of a request with `tokens` tokens. Only some rows have any, so that both encodings occur.
+pub(crate) const fn saved_tokens(tokens: u64) -> u64 {
+    tokens % 3
 }

@@ -96,7 +96,11 @@ pub(super) async fn ledger(
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
     if request.format == Format::Csv {
-        let columns = lines::csv_columns(query);
+        let mut columns = lines::csv_columns(query);
+        let has_cache = !admin.gateway.config.latest().snapshot.response_caches.is_empty();
+        if has_cache || found.lines.iter().any(|line| line.counters.row().saved.requests > 0) {
+            columns.extend(lines::SAVINGS_COLUMNS.map(str::to_owned));
+        }
         let text =
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });

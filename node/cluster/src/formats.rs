@@ -87,6 +87,8 @@ pub const REGIONAL_STOCK: u32 = 10;
 pub const HOMES: u32 = 10;
 /// Keys can have an ID, metadata and Budgets of their own, and can be suspended.
 pub const KEY_SETTINGS: u32 = 10;
+/// Ledger rows can have the savings of the response cache.
+pub const RESPONSE_CACHE: u32 = 10;
 
 /// Each old rule of the quota state, and the format that replaces it.
 const OLD_QUOTA_RULES: [(OldRule, u32); 10] = [

@@ -2,10 +2,10 @@
 //! by one derived counter.
 
 use tollgate_ratelimit::quota_state::rows::Change;
-use tollgate_ratelimit::{Row, Usage};
+use tollgate_ratelimit::{Row, Savings, Usage};
 
 /// The column names. They are part of the file format and must never change.
-pub(crate) const COUNTER_NAMES: [&str; 28] = [
+pub(crate) const COUNTER_NAMES: [&str; 31] = [
     "requests",
     "estimated_requests",
     "unknown_requests",
@@ -34,12 +34,17 @@ pub(crate) const COUNTER_NAMES: [&str; 28] = [
     "correction_output_tokens",
     "correction_total_tokens",
     "correction_cost_nano_usd",
+    "saved_requests",
+    "saved_tokens",
+    "saved_cost_nano_usd",
 ];
 /// The indexes of `input_tokens`, `estimated_input_tokens` and `unknown_input_tokens`. Each starts a group of six token
 /// counters.
 const USAGE_OFFSETS: [usize; 3] = [5, 11, 17];
 /// The first correction column.
 const CORRECTIONS_OFFSET: usize = 23;
+/// The first column of the response cache's savings. Older files lack these columns.
+pub(crate) const SAVINGS_OFFSET: usize = 28;
 /// The index of `provisional_requests`. It has no column: readers derive it from a row's tags, which summaries and
 /// rollups also keep.
 pub(crate) const PROVISIONAL: usize = COUNTER_NAMES.len();
@@ -66,13 +71,15 @@ impl Counters {
             values[offset..offset + tokens.len()].copy_from_slice(&tokens.map(signed));
         }
         let Change { requests, input, output, total, cost_nano_usd } = *change;
-        values[CORRECTIONS_OFFSET..PROVISIONAL].copy_from_slice(&[
+        values[CORRECTIONS_OFFSET..SAVINGS_OFFSET].copy_from_slice(&[
             requests,
             input,
             output,
             total,
             cost_nano_usd,
         ]);
+        let Savings { requests, tokens, cost_nano_usd } = row.saved;
+        values[SAVINGS_OFFSET..PROVISIONAL].copy_from_slice(&[requests, tokens, cost_nano_usd].map(signed));
         Self(values)
     }
 
@@ -95,7 +102,14 @@ impl Counters {
             cost_nano_usd,
             // Sums do not track the version of the price list.
             prices: 0,
+            saved: self.savings(),
         }
+    }
+
+    fn savings(&self) -> Savings {
+        let [requests, tokens, cost_nano_usd] =
+            std::array::from_fn(|index| self.0[SAVINGS_OFFSET + index].unsigned_abs());
+        Savings { requests, tokens, cost_nano_usd }
     }
 
     /// The number of requests whose cost is unknown.
@@ -110,8 +124,9 @@ impl Counters {
     }
 
     /// The corrections made by operators.
-    pub const fn change(&self) -> Change {
-        let [.., requests, input, output, total, cost_nano_usd, _] = self.0;
+    pub fn change(&self) -> Change {
+        let [requests, input, output, total, cost_nano_usd] =
+            std::array::from_fn(|index| self.0[CORRECTIONS_OFFSET + index]);
         Change { requests, input, output, total, cost_nano_usd }
     }
 }

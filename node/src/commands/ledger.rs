@@ -103,14 +103,24 @@ fn format_report(report: &LedgerReport) -> String {
     fields.extend([if has_field("month") { "month" } else { "day" }, "hour"]);
     fields.retain(|field| has_field(field));
 
+    let has_savings = report.rows.iter().any(|row| row.saved.is_some());
     let rows = report.rows.iter().map(|row| {
         let group = fields.iter().map(|field| json!(row.group.get(*field)));
         let counts = [row.requests, row.usage.input, row.usage.output, row.usage.total];
-        group.chain(counts.map(Value::from)).chain([usd(row).into()]).collect::<Value>()
+        let mut cells: Vec<Value> = group.chain(counts.map(Value::from)).collect();
+        cells.push(usd(row).into());
+        if has_savings {
+            cells.push(json!(row.saved.as_ref().map(|saved| saved.requests)));
+            cells.push(json!(row.saved.as_ref().map(|saved| &saved.cost_usd)));
+        }
+        Value::from(cells)
     });
     let group_headings: Vec<String> = fields.iter().map(|field| field.to_uppercase()).collect();
     let mut headings: Vec<&str> = group_headings.iter().map(String::as_str).collect();
     headings.extend(["REQUESTS", "INPUT", "OUTPUT", "TOTAL", "USD"]);
+    if has_savings {
+        headings.extend(["CACHE HITS", "SAVED USD"]);
+    }
     align(&headings, rows)
 }
 

@@ -36,6 +36,7 @@ export interface LedgerRow extends Record<string, unknown> {
   requests: number;
   unpriced_requests: number;
   provisional_requests?: number;
+  saved?: { requests: number; cost_nano_usd: number };
   cost_nano_usd: number;
   usage: { total: number; input: number; cached_input: number };
 }

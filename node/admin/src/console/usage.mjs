@@ -99,6 +99,16 @@ const cachedShare = (rows) => {
 };
 
 /**
+ * What the response cache has saved. Empty if it has answered none of the requests.
+ * @type {(rows: LedgerRow[]) => string}
+ */
+const savings = (rows) => {
+  const hits = rows.reduce((sum, row) => sum + (row.saved?.requests ?? 0), 0);
+  const saved = rows.reduce((sum, row) => sum + (row.saved?.cost_nano_usd ?? 0), 0);
+  return hits > 0 ? `${dollars(saved)} in ${counted(hits, "hit")}` : "";
+};
+
+/**
  * The filters that select a row's group. A key's name is unique only within its consumer.
  * @type {(row: LedgerRow, by: string) => Record<string, string>}
  */
@@ -151,6 +161,9 @@ export const spend = async ({ rangeName, by, unit, rows: [first, end], urlOf, te
   const rest = values(all.rows).map((value, slot) =>
     series.reduce((left, one) => left - (one.values[slot] ?? 0), value),
   );
+  const saved = savings(all.rows);
+  /** @type {[string, "number"][]} */
+  const savedHeading = saved ? [["Saved", "number"]] : [];
   const lines = groups
     .slice(first, end)
     .map(({ name, selection, kind, rows }) => [
@@ -162,11 +175,13 @@ export const spend = async ({ rangeName, by, unit, rows: [first, end], urlOf, te
       compact(total(rows, "tokens")),
       cachedShare(rows),
       cost(rows),
+      ...(saved ? [savings(rows)] : []),
     ]);
   const title = words(by).replace(/^./, (letter) => letter.toUpperCase());
   /** @type {Child} */
   const content = [
     h("p", { id: "total", class: "lead" }, `${cost(all.rows)}, ${counted(total(all.rows, "requests"), "request")}`),
+    saved !== "" && h("p", { id: "saved" }, `The response cache saved ${saved}.`),
     h(
       "div",
       { id: "notes" },
@@ -188,6 +203,7 @@ export const spend = async ({ rangeName, by, unit, rows: [first, end], urlOf, te
           ["Tokens", "number"],
           ["Input cached", "number"],
           ["Cost", "number"],
+          ...savedHeading,
         ],
         lines,
         "No usage is recorded.",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use tollgate_admin_types::ledger::LedgerRow;
+use tollgate_admin_types::ledger::{LedgerRow, Savings};
 use tollgate_ledger::query::{Line, Period, Query, time};
 use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::money::format_usd;
@@ -32,6 +32,9 @@ const CSV_COLUMNS: [&str; 19] = [
     "reasoning_tokens",
 ];
 
+/// The last CSV columns, if the response cache is in use.
+pub(super) const SAVINGS_COLUMNS: [&str; 3] = ["saved_requests", "saved_tokens", "saved_usd"];
+
 pub(super) fn row(query: &Query, line: &Line) -> LedgerRow {
     let row = line.counters.row();
     LedgerRow {
@@ -46,6 +49,12 @@ pub(super) fn row(query: &Query, line: &Line) -> LedgerRow {
         cost_nano_usd: row.cost_nano_usd,
         cost_usd: dollars(row.cost_nano_usd),
         corrections: line.counters.change().into(),
+        saved: (row.saved.requests > 0).then(|| Savings {
+            requests: row.saved.requests,
+            tokens: row.saved.tokens,
+            cost_nano_usd: row.saved.cost_nano_usd,
+            cost_usd: dollars(row.saved.cost_nano_usd),
+        }),
         group: group(query, line).into_iter().map(|(name, value)| (name, value.into())).collect(),
     }
 }
@@ -108,6 +117,9 @@ fn csv_cell(row: &LedgerRow, column: &str) -> String {
         "cache_creation_input_tokens" => row.usage.cache_creation_input.to_string(),
         "reasoning_tokens" => row.usage.reasoning.to_string(),
         "cost_usd" => quoted(&row.cost_usd),
+        "saved_requests" => row.saved.as_ref().map_or(0, |saved| saved.requests).to_string(),
+        "saved_tokens" => row.saved.as_ref().map_or(0, |saved| saved.tokens).to_string(),
+        "saved_usd" => dollars(row.saved.as_ref().map_or(0, |saved| saved.cost_nano_usd)),
         field => row.group.get(field).and_then(Value::as_str).map_or_default(quoted),
     }
 }

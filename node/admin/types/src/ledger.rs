@@ -59,10 +59,23 @@ pub struct LedgerRow {
     pub cost_nano_usd: u64,
     pub cost_usd: String,
     pub corrections: Corrections,
+    /// What the response cache has saved. Omitted if it has answered none of the requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved: Option<Savings>,
     #[serde(flatten)]
     // The values are strings, but a counter that a newer node adds also ends up here.
     #[schemars(with = "BTreeMap<String, String>")]
     pub group: BTreeMap<String, Value>,
+}
+
+/// Requests that the response cache has answered, and what their original responses used and cost.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Savings {
+    pub requests: u64,
+    pub tokens: u64,
+    pub cost_nano_usd: u64,
+    pub cost_usd: String,
 }
 
 /// Token counts.

@@ -112,6 +112,10 @@ impl Recorded {
         let mut recorded = Self::default();
         for line in &found.lines {
             let key = LineKey::parse(line);
+            // No provider has seen the requests that the response cache answered.
+            if key.price_source == PriceSource::Cache.name() {
+                continue;
+            }
             let configured = backends.get(key.backend).copied();
             // A row without an account takes the vendor of its backend, if that is still configured.
             let vendor = if key.vendor.is_empty() {

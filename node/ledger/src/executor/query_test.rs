@@ -33,6 +33,7 @@ fn sample_counters() -> (Row, Change) {
         unknown_usage: usage(30),
         cost_nano_usd: 4,
         prices: 0,
+        saved: tollgate_ratelimit::Savings { requests: 1, tokens: 5, cost_nano_usd: 6 },
     };
     (row, Change { requests: -1, input: -2, output: -3, total: -4, cost_nano_usd: -5 })
 }

@@ -13,7 +13,7 @@ use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use tollgate_ratelimit::quota_state::rows::{Column, ColumnValues};
 
-use super::{END_OF_COUNTERS, FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN, position};
+use super::{END_OF_COUNTERS, HOUR_MS, START_COLUMN, UNTIL_COLUMN, counter_position, position};
 use crate::counters::{COUNTER_NAMES, PROVISIONAL, REQUESTS};
 use crate::query::sums::Sums;
 use crate::query::{Filter, MAX_LINES, Query, is_provisional};
@@ -142,14 +142,14 @@ fn add_row_group(
         lines.extend(staged.into_iter().zip(sums.resolve_staged()));
     }
 
-    // Skip the counters that are 0 in the whole row group.
+    // Skip the counters that the file lacks, or that are 0 in the whole row group.
     let zero = &0_i64.to_le_bytes()[..];
     let counters = (0..COUNTER_NAMES.len()).filter(|index| {
-        !lines.is_empty()
-            && bounds(group.metadata().column(FIRST_COUNTER_COLUMN + index)) != Some((zero, zero))
+        let column = group.metadata().columns().get(counter_position(*index));
+        !lines.is_empty() && column.is_some_and(|column| bounds(column) != Some((zero, zero)))
     });
     for index in counters {
-        let values = read_column::<Int64Type>(group, FIRST_COUNTER_COLUMN + index)?;
+        let values = read_counter(group, index)?;
         sums.add_counter(index, lines.iter().map(|(row, line)| (*line, values[*row])));
     }
     add_provisional(group, lines, sums)
@@ -171,7 +171,7 @@ fn add_provisional(
     let tags = read_text(group, Column::Tags)?;
     lines.retain(|(row, _)| is_provisional(text(&tags[*row])));
     if !lines.is_empty() {
-        let requests = read_column::<Int64Type>(group, FIRST_COUNTER_COLUMN + REQUESTS)?;
+        let requests = read_counter(group, REQUESTS)?;
         sums.add_counter(PROVISIONAL, lines.into_iter().map(|(row, line)| (line, requests[row])));
     }
     Ok(())
@@ -188,6 +188,14 @@ pub(super) fn read_text(group: &dyn RowGroupReader, column: Column) -> Result<Ve
         return Ok(vec![ByteArray::from(""); usize::try_from(group.metadata().num_rows())?]);
     }
     read_column::<ByteArrayType>(group, position(column))
+}
+
+/// Reads a counter of a row group. Its values are 0 if the file is older than the counter.
+pub(super) fn read_counter(group: &dyn RowGroupReader, counter: usize) -> Result<Vec<i64>> {
+    if counter_position(counter) >= group.num_columns().max(END_OF_COUNTERS) {
+        return Ok(vec![0; usize::try_from(group.metadata().num_rows())?]);
+    }
+    read_column::<Int64Type>(group, counter_position(counter))
 }
 
 /// Reads a column of a row group, one value per row.

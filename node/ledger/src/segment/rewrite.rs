@@ -7,9 +7,10 @@ use tollgate_cluster::state::archive::Segment;
 use tollgate_logs::pseudonym::Pseudonymizer;
 use tollgate_ratelimit::quota_state::rows::Column;
 
-use super::read::{read_column, read_text, text};
+use super::read::{read_column, read_counter, read_text, text};
 use super::write::{GROUP_ROWS, new_writer, write_column};
 use super::{END_OF_COUNTERS, START_COLUMN};
+use crate::counters::{COUNTER_NAMES, SAVINGS_OFFSET};
 use crate::verify::{VerifiedFile, digest};
 
 /// The columns that can name a person. They are the first ones of a segment.
@@ -35,6 +36,8 @@ pub(crate) fn rewrite(
         &(START_COLUMN..END_OF_COUNTERS).collect::<Vec<_>>(),
         read_column::<Int64Type>,
     )?;
+    let savings =
+        read_columns(&reader, &(SAVINGS_OFFSET..COUNTER_NAMES.len()).collect::<Vec<_>>(), read_counter)?;
     replace_names(&mut texts, names);
 
     let consumers = &texts[Column::Consumer as usize];
@@ -57,6 +60,9 @@ pub(crate) fn rewrite(
             }
             for column in &texts[START_COLUMN..] {
                 write_column::<ByteArrayType>(&mut group, rows.iter().map(|row| column[*row].clone()))?;
+            }
+            for column in &savings {
+                write_column::<Int64Type>(&mut group, rows.iter().map(|row| column[*row]))?;
             }
             group.close()?;
         }

@@ -1,7 +1,8 @@
 //! Writes rows to Parquet, one row group at a time.
 //!
-//! A file's columns are, in order: the original text columns, `start`, `until`, `prices`, the counters, and the text
-//! columns that were added later. `START_COLUMN` is the index of `start`, and so the number of original text columns.
+//! A file's columns are, in order: the original text columns, `start`, `until`, `prices`, the counters, the text
+//! columns that were added later, and the counters of savings. `START_COLUMN` is the index of `start`, and so the number
+//! of original text columns.
 
 use std::fs::File;
 use std::io::Write;
@@ -19,7 +20,7 @@ use tollgate_ratelimit::quota_state::rows::{Column, ColumnValues, Cursor, Rows};
 
 use super::read::{sample_callers, scan_callers};
 use super::{Consumers, HOUR_MS, START_COLUMN, scan};
-use crate::counters::COUNTER_NAMES;
+use crate::counters::{COUNTER_NAMES, SAVINGS_OFFSET};
 use crate::query::flat_row::FlatRow;
 use crate::query::sums::Sums;
 use crate::query::{Field, MAX_LINES, Period, Query};
@@ -140,9 +141,11 @@ pub(super) fn new_writer<W: Write + Send>(
     let texts = texts[..START_COLUMN].concat();
     let times =
         ["start", "until"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));")).concat();
-    let counters = COUNTER_NAMES.map(|name| format!("required int64 {name};")).concat();
+    let counters = COUNTER_NAMES.map(|name| format!("required int64 {name};"));
+    let savings = counters[SAVINGS_OFFSET..].concat();
+    let counters = counters[..SAVINGS_OFFSET].concat();
     let schema = parse_message_type(&format!(
-        "message ledger {{ {texts} {times} required int64 prices; {counters} {later} }}"
+        "message ledger {{ {texts} {times} required int64 prices; {counters} {later} {savings} }}"
     ))?;
 
     // Older nodes and other tools read these files, so the format does not follow the library's defaults. The writer
@@ -191,10 +194,14 @@ fn write_row_group(
         rows.iter().map(|FlatRow { hours: (_, until), .. }| i64::from(*until) * HOUR_MS),
     )?;
     write_column::<Int64Type>(&mut group, prices)?;
-    for index in 0..COUNTER_NAMES.len() {
-        write_column::<Int64Type>(&mut group, rows.iter().map(|row| row.counters.0[index]))?;
+    let counter = |index: usize| rows.iter().map(move |row| row.counters.0[index]);
+    for index in 0..SAVINGS_OFFSET {
+        write_column::<Int64Type>(&mut group, counter(index))?;
     }
     write_texts(&mut group, &Column::ALL[START_COLUMN..])?;
+    for index in SAVINGS_OFFSET..COUNTER_NAMES.len() {
+        write_column::<Int64Type>(&mut group, counter(index))?;
+    }
     group.close().map(drop)
 }
 

@@ -78,11 +78,13 @@ pub enum PriceSource {
     Fallback,
     /// Throughput that was bought in advance.
     Provisioned,
+    /// The response cache has answered, which costs nothing.
+    Cache,
 }
 
 impl PriceSource {
     /// All sources except `None`, whose name is empty.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::PriceList,
         Self::Provider,
         Self::Discount,
@@ -90,6 +92,7 @@ impl PriceSource {
         Self::CatalogRequested,
         Self::Fallback,
         Self::Provisioned,
+        Self::Cache,
     ];
 
     /// The value in the ledger's `price_source` column.
@@ -103,6 +106,7 @@ impl PriceSource {
             Self::CatalogRequested => "catalog_requested",
             Self::Fallback => "fallback",
             Self::Provisioned => "provisioned",
+            Self::Cache => "cache",
         }
     }
 }

@@ -15,6 +15,7 @@ mod names;
 mod period;
 mod query;
 mod rollup;
+mod savings;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use names::{NameId, Names};
 pub use period::{Granularity, TimePeriod};
 pub use query::{GroupBy, Line, Query};
 pub use rollup::Retention;
+pub use savings::Savings;
 
 /// The name and value of the tag that marks a row as priced by a fallback price list.
 pub const PROVISIONAL_TAG: (&str, &str) = ("tollgate.price", "provisional");
@@ -64,8 +66,8 @@ impl RowKey {
     }
 }
 
-/// Totals of one row.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Totals of one row. The module `savings` has its encoding.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Row {
     /// Settled requests.
     pub requests: u64,
@@ -83,6 +85,8 @@ pub struct Row {
     pub cost_nano_usd: Amount,
     /// The newest price list version used, or 0 if no price was known.
     pub prices: u32,
+    /// What the response cache has saved. It is not part of `usage` or the cost.
+    pub saved: Savings,
 }
 
 /// An operator's correction to a row.
@@ -111,6 +115,7 @@ impl Row {
         self.unknown_usage = self.unknown_usage.plus(other.unknown_usage);
         self.cost_nano_usd = self.cost_nano_usd.saturating_add(other.cost_nano_usd);
         self.prices = self.prices.max(other.prices);
+        self.saved = self.saved.plus(other.saved);
     }
 
     /// Subtracts a row that was merged into this one. `None` if `other` is larger in any field. `prices` is not a sum
@@ -125,6 +130,7 @@ impl Row {
             unknown_usage: self.unknown_usage.minus(other.unknown_usage)?,
             cost_nano_usd: subtract_sub_bucket(self.cost_nano_usd, other.cost_nano_usd)?,
             prices: self.prices,
+            saved: self.saved.minus(other.saved)?,
         })
     }
 
