@@ -125,9 +125,14 @@ impl Member {
     /// Whether this node may give clients the gateway's own IDs for objects that a provider stores. All nodes must be
     /// able to read those IDs, which they are from the cluster's data format 5.
     pub fn issues_object_ids(&self) -> bool {
+        self.has_format(formats::OBJECT_IDS)
+    }
+
+    /// Whether the cluster's data format is `format` or a newer one.
+    pub fn has_format(&self, format: u32) -> bool {
         self.node
             .replica()
-            .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= formats::OBJECT_IDS))
+            .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= format))
     }
 
     /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter, and no other node can

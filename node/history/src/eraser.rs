@@ -23,6 +23,7 @@ use tollgate_logs::pseudonym::{HashedPerson, Pseudonymizer};
 use tollgate_ratelimit::time::HOUR_MS;
 use tollgate_runtime::clock::unix_ms;
 
+use crate::cache::Cache;
 use crate::kept::Kept;
 
 /// How often a caller that waits for this node to become current checks again.
@@ -42,7 +43,7 @@ const CLOCK_TOLERANCE_MS: u64 = 2_000;
 pub(super) struct Eraser {
     cluster: Cluster,
     logs: Arc<Logs>,
-    kept: Arc<Kept>,
+    memory: InMemory,
     file: PathBuf,
     started_ms: u64,
     /// The number of erasures that are applied to all files.
@@ -51,6 +52,13 @@ pub(super) struct Eraser {
     has_caught_up: AtomicBool,
     /// Locked while files are changed or inherited.
     work: Mutex<Work>,
+}
+
+/// The content that a node has only in memory.
+#[derive(Clone)]
+pub(super) struct InMemory {
+    pub(super) kept: Arc<Kept>,
+    pub(super) cache: Arc<Cache>,
 }
 
 #[derive(Default)]
@@ -97,13 +105,13 @@ pub(super) enum InheritError {
 }
 
 impl Eraser {
-    pub(super) fn new(data: &Path, cluster: Cluster, logs: Arc<Logs>, kept: Arc<Kept>) -> Self {
+    pub(super) fn new(data: &Path, cluster: Cluster, logs: Arc<Logs>, memory: InMemory) -> Self {
         let file = data.join(FILE);
         let applied = fs::read_to_string(&file).unwrap_or_default().parse().unwrap_or(0);
         Self {
             cluster,
             logs,
-            kept,
+            memory,
             file,
             started_ms: unix_ms(),
             applied: AtomicU64::new(applied),
@@ -225,7 +233,8 @@ impl Eraser {
                 Ok(Changed { incidents, ..Changed::default() })
             }
             Scope::RequestsAndContent => {
-                self.kept.erase(names);
+                self.memory.kept.erase(names);
+                self.memory.cache.erase(names);
                 // Both are attempted, even if one fails.
                 let content = self.logs.content.erase(names);
                 let requests = self.logs.requests.pseudonymize(names);

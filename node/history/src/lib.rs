@@ -7,12 +7,15 @@
 //!  leave, inherit     a node that leaves passes its logs to another
 //!  eraser             replaces a person's names in the logs
 //!  kept, kept_peers   Responses API conversations, which nodes keep in memory
+//!  cache              the response cache, which the nodes of a region share
+//!  shelf              the memory of both, which their owners share fairly
 //!  residency          whether a node may store a caller's content
 //! ```
 
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
+pub mod cache;
 mod eraser;
 mod inherit;
 pub mod kept;
@@ -22,6 +25,7 @@ pub mod owner;
 pub mod peer;
 mod queries;
 pub mod residency;
+mod shelf;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -57,14 +61,15 @@ use tollgate_logs::session_spend::SessionSpend;
 use tollgate_runtime::clock::unix_ms;
 use tollgate_runtime::threads::{SpawnError, spawn_periodic};
 
-use self::eraser::{Eraser, Scope};
+use self::cache::Cache;
+use self::eraser::{Eraser, InMemory, Scope};
 use self::kept::Kept;
 pub use self::queries::{LogResponses, StoppedNode};
 
 /// The size of a chunk of content. It fits into one response between nodes.
 pub const CONTENT_CHUNK_BYTES: usize = 1 << 20;
 const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// How often the remains of failed handovers are deleted.
+/// How often the remains of failed handovers and the expired entries of the cache are deleted.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 /// How often kept turns are checked for their age.
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
@@ -85,6 +90,7 @@ pub struct History {
     pub content_labels: BTreeMap<String, String>,
     /// The turns and items that clients of the Responses API may refer to.
     pub kept: Arc<Kept>,
+    pub cache: Arc<Cache>,
     /// The leader's daily comparisons with providers' reports.
     pub checks: Arc<Checks>,
     /// The spend of each agent session. Set if alerts on spikes in spend are on.
@@ -125,6 +131,8 @@ pub struct LogSetup {
     pub content_bytes: u64,
     /// The max memory of the turns that are kept for `previous_response_id`.
     pub kept_turn_bytes: usize,
+    /// The max memory of this node's part of the response cache.
+    pub cache_bytes: usize,
     /// A directory or an S3 address.
     pub content_export: Option<String>,
     /// What callers' `limitedTo.backendLabels` are compared with before their content is stored.
@@ -150,11 +158,15 @@ impl History {
         let settings =
             kept::Settings { max_turn_bytes: logs.kept_turn_bytes, content_labels: content_labels.clone() };
         let kept = Arc::new(Kept::new(Arc::clone(member), config.clone(), settings));
+        let settings =
+            cache::Settings { max_bytes: logs.cache_bytes, content_labels: content_labels.clone() };
+        let cache = Cache::start(member, config.clone(), settings);
         let logs = Arc::new(logs.start(&data, member, config.clone())?);
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
-        let eraser = Arc::new(Eraser::new(&data, cluster.clone(), Arc::clone(&logs), Arc::clone(&kept)));
-        start_log_tasks(&logs, &eraser, Arc::clone(&kept))?;
+        let memory = InMemory { kept: Arc::clone(&kept), cache: Arc::clone(&cache) };
+        let eraser = Arc::new(Eraser::new(&data, cluster.clone(), Arc::clone(&logs), memory.clone()));
+        start_log_tasks(&logs, &eraser, memory)?;
         let checks_config = config.clone();
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
@@ -193,6 +205,7 @@ impl History {
             content: Arc::clone(&logs.content),
             content_labels,
             kept,
+            cache,
             checks,
             sessions,
             webhook,
@@ -350,7 +363,11 @@ fn confirmed_time_ms() -> Option<u64> {
 }
 
 /// Starts the threads that apply missed erasures, export content, and remove what is abandoned or too old.
-fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>, kept: Arc<Kept>) -> Result<(), SpawnError> {
+fn start_log_tasks(
+    logs: &Arc<Logs>,
+    eraser: &Arc<Eraser>,
+    InMemory { kept, cache }: InMemory,
+) -> Result<(), SpawnError> {
     let text = |error: io::Error| error.to_string();
     let erasing = Arc::clone(eraser);
     spawn_periodic("erasures", eraser::APPLY_INTERVAL, move || erasing.apply_missed().map_err(text))?;
@@ -372,7 +389,10 @@ fn start_log_tasks(logs: &Arc<Logs>, eraser: &Arc<Eraser>, kept: Arc<Kept>) -> R
     })?;
 
     let logs = Arc::clone(logs);
-    spawn_periodic("log handover", CLEANUP_INTERVAL, move || logs.delete_abandoned().map_err(text))
+    spawn_periodic("log handover", CLEANUP_INTERVAL, move || {
+        cache.remove_expired();
+        logs.delete_abandoned().map_err(text)
+    })
 }
 
 /// Uploads the content that has not been exported yet, unless some of it may have to be erased first. Blocks.

@@ -1,7 +1,9 @@
 //! Whom stored data belongs to.
 
+use serde::{Deserialize, Serialize};
+
 /// A keyed hash that identifies a consumer or a team.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Owner(pub [u8; 8]);
 
 impl Owner {

@@ -26,6 +26,10 @@ pub(crate) struct LogArgs {
     /// keeps none.
     #[arg(long, value_name = "SIZE", env = "TOLLGATE_KEPT_TURNS_SIZE", default_value = "128Mi", value_parser = values::size_or_zero)]
     kept_turns_size: u64,
+    /// Maximum memory of the responses that this node stores for ResponseCaches. With 0, the other nodes of its region
+    /// store them.
+    #[arg(long, value_name = "SIZE", env = "TOLLGATE_RESPONSE_CACHE_SIZE", default_value = "256Mi", value_parser = values::size_or_zero)]
+    response_cache_size: u64,
     /// Copy the content of ContentLogs that have `export` to this directory or to s3://BUCKET/PREFIX, unencrypted.
     #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_CONTENT_EXPORT")]
     content_export: Option<String>,
@@ -105,6 +109,7 @@ impl LogArgs {
             request_limits: Limits { retention_ms, max_bytes: self.request_log_size },
             content_bytes: self.content_log_size,
             kept_turn_bytes: usize::try_from(self.kept_turns_size).unwrap_or(usize::MAX),
+            cache_bytes: usize::try_from(self.response_cache_size).unwrap_or(usize::MAX),
             content_export: self.content_export.clone().filter(|destination| !destination.is_empty()),
             content_labels: self.content_labels.iter().cloned().collect(),
         }

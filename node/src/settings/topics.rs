@@ -31,7 +31,7 @@ const RUN_OPTIONS: [(&str, &[&str]); 12] = [
     ("Kubernetes",        &["kubernetes", "controller-name", "platform-namespaces", "gateway-service", "service-per-gateway",
                             "pod", "join-secret", "bootstrap-node", "admin-token-secret"]),
     ("Limits",            &["max-", "workers", "body-memory", "client-timeout", "backend-ack-timeout",
-                            "admission-wait", "drain-timeout", "kept-turns-size"]),
+                            "admission-wait", "drain-timeout", "kept-turns-size", "response-cache-size"]),
     ("API keys",          &["delete-expired-keys", "litellm-api"]),
     ("Logs and metrics",  &["access-log", "metric-", "trace-", "request-log", "content-"]),
     ("Ledger and alerts", &["ledger-", "budget-webhook", "spend-alert", "health-alerts"]),

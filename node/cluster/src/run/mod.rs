@@ -51,7 +51,7 @@ use tollgate_ratelimit::quota_state::regions::{Group, Phase, Rules};
 
 pub use self::fail_open::{FailOpen, FailOpenOrder, FailOpenReceipt, MAX_FAIL_OPEN};
 pub use self::links::BrokenLink;
-pub use self::peer_query::{PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
+pub use self::peer_query::{CacheHandler, PeerQuery, PeerQueryHandler, PeerQueryResult, RelayHandler};
 pub use self::probation::Probation;
 pub(crate) use self::progress::Reference;
 pub use self::refusals::Refusing;

@@ -5,6 +5,7 @@
 //! and has a stream of responses. A *lane* is one of the separate connections to a node.
 
 use std::fmt;
+use std::future::ready;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -35,6 +36,10 @@ pub type PeerQueryHandler = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 /// Serves a relayed request with a stream of responses. The stream is dropped when the caller disconnects.
 pub type RelayHandler = Arc<dyn Fn(Bytes) -> BoxStream<'static, Bytes> + Send + Sync>;
 
+/// Serves one lookup in this node's response cache, with a stream in each direction. The incoming one ends if the caller
+/// disconnects.
+pub type CacheHandler = Arc<dyn Fn(BoxStream<'static, Bytes>) -> BoxStream<'static, Bytes> + Send + Sync>;
+
 /// Sends queries to other nodes and serves theirs.
 #[derive(Clone)]
 pub struct PeerQuery {
@@ -42,6 +47,7 @@ pub struct PeerQuery {
     replica: Replica,
     handler: Arc<OnceLock<PeerQueryHandler>>,
     relay_handler: Arc<OnceLock<RelayHandler>>,
+    cache_handler: Arc<OnceLock<CacheHandler>>,
 }
 
 /// The result of querying one node.
@@ -58,7 +64,13 @@ pub struct PeerQueryResult {
 impl PeerQuery {
     /// Creates an instance without a handler. It refuses queries until `set_handler` is called.
     pub fn new(peers: Peers, replica: Replica) -> Self {
-        Self { peers, replica, handler: Arc::default(), relay_handler: Arc::default() }
+        Self {
+            peers,
+            replica,
+            handler: Arc::default(),
+            relay_handler: Arc::default(),
+            cache_handler: Arc::default(),
+        }
     }
 
     /// Registers the RPCs for queries and for relayed requests. Queries that concern the cluster layer are answered
@@ -76,6 +88,13 @@ impl PeerQuery {
             let handler = handler.get().ok_or_else(|| Refusal::busy("this node is starting"))?;
             Ok(Box::pin(handler(request).map(Ok)) as Messages)
         });
+
+        let handler = Arc::clone(&self.cache_handler);
+        handlers.streaming_with(Method::Cache, handler, |handler, _caller, messages| async move {
+            let handler = handler.get().ok_or_else(|| Refusal::busy("this node is starting"))?;
+            let messages = messages.filter_map(|message| ready(message.ok())).boxed();
+            Ok(Box::pin(handler(messages).map(Ok)) as Messages)
+        });
     }
 
     /// Sets the handler for relayed requests. Later calls are ignored.
@@ -90,14 +109,33 @@ impl PeerQuery {
         request: Bytes,
         within: Duration,
     ) -> Result<BoxStream<'static, Result<Bytes, CallError>>, CallError> {
+        let target = self.target(node, Lane::Relay(rand::random_range(0..RELAY_CONNECTIONS)))?;
+        self.peers.stream(&target, Method::Relay, stream::iter([request]), within).await
+    }
+
+    /// Sets the handler for lookups in the response cache. Later calls are ignored.
+    pub fn set_cache_handler(&self, handler: CacheHandler) {
+        _ = self.cache_handler.set(handler);
+    }
+
+    /// Starts a lookup in one node's response cache. `within` applies only to opening the streams.
+    pub async fn look_up(
+        &self,
+        node: u64,
+        messages: BoxStream<'static, Bytes>,
+        within: Duration,
+    ) -> Result<BoxStream<'static, Result<Bytes, CallError>>, CallError> {
+        self.peers.stream(&self.target(node, Lane::Cache)?, Method::Cache, messages, within).await
+    }
+
+    fn target(&self, node: u64, lane: Lane) -> Result<Target, CallError> {
         let address = self
             .replica
             .with_state(|state| state.nodes().node(node).map(|known| known.member.address.clone()));
         let Some(address) = address else {
             return Err(CallError::Unreachable { reason: format!("node {node} is not a member") });
         };
-        let target = Target { node, address, lane: Lane::Relay(rand::random_range(0..RELAY_CONNECTIONS)) };
-        self.peers.stream(&target, Method::Relay, stream::iter([request]), within).await
+        Ok(Target { node, address, lane })
     }
 
     /// Sets the handler for queries from other nodes. Later calls are ignored.

@@ -14,6 +14,8 @@ pub enum Lane {
     Control,
     /// Client requests that another node serves. Several connections share them, because each can stay open for long.
     Relay(u8),
+    /// Lookups in the response cache.
+    Cache,
 }
 
 /// A node to call.

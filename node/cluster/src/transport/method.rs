@@ -43,6 +43,8 @@ pub enum Method {
     Gossip,
     /// Asks a small limit's home to count a request.
     Count,
+    /// One lookup in the response cache of another node, and then the response that it lacked.
+    Cache,
 }
 
 /// The path of the join RPC, the only one that needs no client certificate.
@@ -65,7 +67,7 @@ struct MethodSpec {
 }
 
 impl Method {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::Append,
         Self::AppendOnce,
         Self::Vote,
@@ -83,6 +85,7 @@ impl Method {
         Self::Relay,
         Self::Gossip,
         Self::Count,
+        Self::Cache,
     ];
 
     /// Returns the method with this gRPC path.
@@ -136,6 +139,7 @@ impl Method {
             Self::Relay => ("/tollgate.Node/Relay", 64 * MIB, 30),
             Self::Gossip => ("/tollgate.Node/Gossip", 64 * KIB, 10),
             Self::Count => ("/tollgate.Wallet/Count", MIB, 10),
+            Self::Cache => ("/tollgate.Node/Cache", 32 * MIB + FRAMING_BYTES, 10),
         };
         MethodSpec { path, max_request_bytes, deadline_s }
     }

@@ -16,7 +16,6 @@ pub(crate) mod policy;
 pub mod provenance;
 pub(crate) mod queries;
 pub mod recorder;
-mod shelf;
 pub mod wire;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -33,11 +32,11 @@ use tollgate_runtime::clock::unix_ms;
 
 use self::policy::Policy;
 use self::provenance::Provenance;
-pub use self::shelf::ENTRY_BYTES;
-use self::shelf::Shelf;
 use self::wire::Placed;
 use super::residency::NodeLabels;
 use crate::owner::Owner;
+pub use crate::shelf::ENTRY_BYTES;
+use crate::shelf::{Shelf, Stored};
 
 const MAX_ITEM_BYTES: usize = 64 * 1024 * 1024;
 /// OpenAI keeps a response for this long ("Conversation state" in its guides).
@@ -51,8 +50,8 @@ pub(crate) type Peer = (u64, String);
 
 /// The items and turns of this node.
 pub struct Kept {
-    items: Shelf,
-    turns: Shelf,
+    items: Shelf<Entry>,
+    turns: Shelf<Entry>,
     member: Arc<Member>,
     config: Config,
     settings: Settings,
@@ -83,6 +82,12 @@ impl Entry {
     /// The memory that the entry takes, besides [`ENTRY_BYTES`].
     pub fn bytes(&self) -> usize {
         self.json.len() + self.provenance.bytes()
+    }
+}
+
+impl Stored for Entry {
+    fn bytes(&self) -> usize {
+        Self::bytes(self)
     }
 }
 
@@ -166,16 +171,11 @@ impl Kept {
 
     fn remove_by_provenance(&self, is_removed: impl Fn(&Provenance) -> bool) {
         for shelf in [&self.items, &self.turns] {
-            // The names are checked without the lock, because that hashes them.
-            for (owner, id, entry) in shelf.entries() {
-                if is_removed(&entry.provenance) {
-                    shelf.remove(owner, &id);
-                }
-            }
+            shelf.remove_all_if(|entry| is_removed(&entry.provenance));
         }
     }
 
-    fn shelf(&self, id: &str) -> &Shelf {
+    fn shelf(&self, id: &str) -> &Shelf<Entry> {
         if is_half(id) { &self.turns } else { &self.items }
     }
 }

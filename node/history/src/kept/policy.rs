@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tollgate_api::objects::items;
 use tollgate_cluster::run::Node;
-use tollgate_crds::Allowlist;
 
 use super::provenance::Provenance;
 use super::wire::Placed;
-use super::{MAX_ITEM_BYTES, Peer, is_half, shelf};
+use super::{MAX_ITEM_BYTES, Peer, is_half};
 use crate::peer::{KeptRequest, PeerRequest};
 use crate::residency::NodeLabels;
+use crate::shelf;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a peer's reply, or its silence, is remembered. A policy changes with a restart, or with a backend's labels.
@@ -44,8 +44,7 @@ pub(super) struct Replies(Mutex<BTreeMap<u64, (Instant, Reply)>>);
 impl Policy {
     /// Whether residency lets the node keep content of this provenance.
     pub fn allows(&self, provenance: &Provenance) -> bool {
-        let mut limits = provenance.limits.iter();
-        limits.all(|limit| self.labels.satisfy(&Allowlist::of_backend_labels(limit.clone())))
+        provenance.may_be_stored_at(&self.labels)
     }
 
     /// Whether the node keeps any turns and items.

@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 use tollgate_crds::Allowlist;
 use tollgate_logs::pseudonym::{CallerNames, Pseudonymizer};
 
+use crate::residency::NodeLabels;
+
 /// The approximate memory of a source.
 const SOURCE_BYTES: usize = 256;
 
 /// The `limitedTo.backendLabels` of one allowlist.
-pub(crate) type LabelLimit = Vec<(String, String)>;
+pub type LabelLimit = Vec<(String, String)>;
 
 /// The request that an entry is from.
 #[derive(Clone, Serialize, Deserialize)]
@@ -21,7 +23,7 @@ pub struct Author {
 }
 
 /// An entry's author, and the other callers whose content it may repeat.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Provenance {
     pub author: Author,
     /// The other authors of the turns and items that the request has referred to, each with their earliest time.
@@ -46,13 +48,23 @@ impl Provenance {
         self.limits.extend(other.limits.iter().cloned());
     }
 
+    /// The residency limits of the author and of all sources.
+    pub fn limits(&self) -> impl Iterator<Item = &LabelLimit> {
+        self.limits.iter()
+    }
+
+    /// Whether residency lets a node with these labels store the content.
+    pub(crate) fn may_be_stored_at(&self, labels: &NodeLabels) -> bool {
+        self.limits().all(|limit| labels.satisfy(&Allowlist::of_backend_labels(limit.clone())))
+    }
+
     /// The approximate memory of the sources.
     pub(crate) fn bytes(&self) -> usize {
         self.sources.len() * SOURCE_BYTES
     }
 
     /// Whether `person` is among those who wrote before `end_ms`.
-    pub(super) fn names(&self, person: &Pseudonymizer, end_ms: u64) -> bool {
+    pub(crate) fn names(&self, person: &Pseudonymizer, end_ms: u64) -> bool {
         self.authors().any(|(names, time_ms)| {
             time_ms < end_ms && person.erases(time_ms, names.each_ref().map(String::as_str))
         })

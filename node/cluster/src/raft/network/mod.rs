@@ -164,7 +164,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         match self.target.lane {
             // A heartbeat stream has a single message, so a unary call is cheaper.
             Lane::Heartbeat => stream_append_sequential(self, input, option),
-            Lane::Log | Lane::Snapshot | Lane::Control | Lane::Relay(_) => {
+            Lane::Log | Lane::Snapshot | Lane::Control | Lane::Relay(_) | Lane::Cache => {
                 // For a replication stream, `hard_ttl` is one heartbeat interval. `append::stream` waits several of
                 // these for each response.
                 let responses = append::stream(self, input, option.hard_ttl());

@@ -1,44 +1,58 @@
 //! Keeps recent entries within a fixed size. The owner that uses the most loses entries first, so that one caller
-//! cannot evict the conversations of the others. An *owner* is the consumer or team that may use an entry.
+//! cannot evict the entries of the others. An *owner* is the consumer or team that may use an entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use super::Entry;
 use crate::owner::Owner;
 
-/// The approximate memory of an entry besides its JSON.
+/// The approximate memory of an entry besides its content.
 pub const ENTRY_BYTES: usize = 512;
 
-/// Entries by owner and ID.
-pub(super) struct Shelf {
-    max_bytes: usize,
-    contents: Mutex<Contents>,
+/// What a shelf holds. Clones share their content.
+pub(crate) trait Stored: Clone {
+    /// The memory that the entry takes, besides [`ENTRY_BYTES`].
+    fn bytes(&self) -> usize;
 }
 
-#[derive(Default)]
-struct Contents {
-    by_owner: BTreeMap<Owner, Share>,
+/// Entries by owner and ID.
+pub(crate) struct Shelf<Entry> {
+    max_bytes: usize,
+    contents: Mutex<Contents<Entry>>,
+}
+
+struct Contents<Entry> {
+    by_owner: BTreeMap<Owner, Share<Entry>>,
     /// The owners, ordered by the size of their entries.
     by_size: BTreeSet<(usize, Owner)>,
     bytes: usize,
 }
 
 /// One owner's entries.
-struct Share {
+struct Share<Entry> {
     entries: LruCache<String, Entry>,
     bytes: usize,
 }
 
-impl Shelf {
-    pub(super) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes, contents: Mutex::default() }
+impl<Entry: Stored> Shelf<Entry> {
+    pub(crate) fn new(max_bytes: usize) -> Self {
+        let contents = Contents { by_owner: BTreeMap::new(), by_size: BTreeSet::new(), bytes: 0 };
+        Self { max_bytes, contents: Mutex::new(contents) }
+    }
+
+    /// The memory of all entries.
+    pub(crate) fn bytes(&self) -> usize {
+        self.contents.lock().bytes
+    }
+
+    pub(crate) fn owners(&self) -> Vec<Owner> {
+        self.contents.lock().by_owner.keys().copied().collect()
     }
 
     /// Returns whether the entry is kept.
-    pub(super) fn insert(&self, owner: Owner, id: String, entry: Entry) -> bool {
+    pub(crate) fn insert(&self, owner: Owner, id: String, entry: Entry) -> bool {
         if !fits(entry.bytes(), self.max_bytes) {
             return false;
         }
@@ -56,7 +70,7 @@ impl Shelf {
     }
 
     /// The entry and its owner, if that is one of `owners`.
-    pub(super) fn get(&self, owners: &[Owner], id: &str) -> Option<(Owner, Entry)> {
+    pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<(Owner, Entry)> {
         let mut contents = self.contents.lock();
         owners
             .iter()
@@ -64,11 +78,11 @@ impl Shelf {
     }
 
     /// Returns whether there was such an entry.
-    pub(super) fn remove(&self, owner: Owner, id: &str) -> bool {
+    pub(crate) fn remove(&self, owner: Owner, id: &str) -> bool {
         self.contents.lock().change(owner, |share| share.entries.pop(id))
     }
 
-    pub(super) fn remove_if(&self, owner: Owner, is_removed: impl Fn(&str, &Entry) -> bool) {
+    pub(crate) fn remove_if(&self, owner: Owner, is_removed: impl Fn(&str, &Entry) -> bool) {
         let mut contents = self.contents.lock();
         let entries = contents.by_owner.get(&owner).into_iter().flat_map(|share| &share.entries);
         let ids: Vec<String> =
@@ -78,8 +92,17 @@ impl Shelf {
         }
     }
 
+    /// Removes the entries of all owners for which a slow check is true. The check runs without the lock.
+    pub(crate) fn remove_all_if(&self, is_removed: impl Fn(&Entry) -> bool) {
+        for (owner, id, entry) in self.entries() {
+            if is_removed(&entry) {
+                self.remove(owner, &id);
+            }
+        }
+    }
+
     /// All entries. Those of one owner start with the least recently used.
-    pub(super) fn entries(&self) -> Vec<(Owner, String, Entry)> {
+    pub(crate) fn entries(&self) -> Vec<(Owner, String, Entry)> {
         let mut all = Vec::new();
         for (owner, share) in &self.contents.lock().by_owner {
             all.extend(share.entries.iter().rev().map(|(id, entry)| (*owner, id.clone(), entry.clone())));
@@ -88,11 +111,11 @@ impl Shelf {
     }
 }
 
-impl Contents {
+impl<Entry: Stored> Contents<Entry> {
     /// Runs `change` on one owner's entries, and updates the sizes and their index. Returns whether an entry was
     /// removed. `change` must add the size of a new entry to `Share::bytes`, and return the entry that it removed or
     /// replaced, whose size is subtracted here.
-    fn change(&mut self, owner: Owner, change: impl FnOnce(&mut Share) -> Option<Entry>) -> bool {
+    fn change(&mut self, owner: Owner, change: impl FnOnce(&mut Share<Entry>) -> Option<Entry>) -> bool {
         let mut share = self
             .by_owner
             .remove(&owner)
@@ -111,11 +134,11 @@ impl Contents {
 }
 
 /// Whether an entry or a conversation of this size may be kept in a shelf of `max_bytes`. It may take half of the room.
-pub(super) const fn fits(bytes: usize, max_bytes: usize) -> bool {
+pub(crate) const fn fits(bytes: usize, max_bytes: usize) -> bool {
     bytes.saturating_add(ENTRY_BYTES) <= max_bytes / 2
 }
 
-fn size(entry: &Entry) -> usize {
+fn size(entry: &impl Stored) -> usize {
     entry.bytes() + ENTRY_BYTES
 }
 
@@ -123,8 +146,9 @@ fn size(entry: &Entry) -> usize {
 mod tests {
     use std::sync::Arc;
 
-    use super::super::provenance::{Author, Provenance};
     use super::*;
+    use crate::kept::Entry;
+    use crate::kept::provenance::{Author, Provenance};
 
     const MAX_BYTES: usize = 64 * 1024;
 
