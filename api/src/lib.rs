@@ -26,6 +26,7 @@ pub mod models;
 pub mod objects;
 pub mod peek;
 pub mod providers;
+pub mod repeatable;
 pub mod searches;
 pub mod spans;
 pub mod summary;

@@ -49,6 +49,8 @@ pub struct ResponseStats {
     /// Whether a finish reason that reports a failed generation is left for the client to handle, instead of counting
     /// as an upstream failure. See `record_defined_stop`.
     pub passes_failed_stops: bool,
+    /// The response has such a finish reason, and the client got it as it is.
+    pub has_failed_stop: bool,
     /// The first error that the upstream reported.
     pub failure: Option<Box<ApiError>>,
 }
@@ -103,7 +105,9 @@ impl ResponseStats {
     /// Like `record_stop`, for a finish reason that the upstream's API documents. That API's clients can handle it, so
     /// it is not recorded as a failure if `passes_failed_stops` is set.
     pub(crate) fn record_defined_stop(&mut self, reason: Result<StopReason, ApiError>) {
-        if !self.passes_failed_stops {
+        if self.passes_failed_stops {
+            self.has_failed_stop |= reason.is_err();
+        } else {
             self.record_stop(reason);
         }
     }

@@ -19,7 +19,7 @@ use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_ratelimit::budget::{Budget, BudgetId};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_telemetry::metrics::{
-    BUDGET_FORECAST, BUDGET_FORFEITED, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CONTENT_DROPPED,
+    BUDGET_FORECAST, BUDGET_FORFEITED, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CACHE_BYTES, CONTENT_DROPPED,
     FILES_DAMAGED, INCIDENTS_DROPPED, LEDGER_ROWS, LEDGER_ROWS_CLOSING, METADATA, RECONCILIATION_BILLED,
     RECONCILIATION_DIFFERENCE, RECONCILIATION_SUCCESS, REQUESTS_DROPPED, SEGMENTS, SEGMENTS_MISSING,
     SEGMENTS_UNEXPORTED, WARNINGS_WAITING,
@@ -35,6 +35,7 @@ pub(crate) fn render(history: &History) -> String {
     record_reconciliations(&recorder, history);
     record_segments(&recorder, history);
     record_losses(&recorder, history);
+    record_cache(&recorder, history);
     recorder.handle().render()
 }
 
@@ -182,6 +183,11 @@ fn record_segments(recorder: &PrometheusRecorder, History { cluster, archiver, e
     ] {
         set_gauge(recorder, metric, &[], count as f64);
     }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the size is far below 2^52")]
+fn record_cache(recorder: &PrometheusRecorder, history: &History) {
+    set_gauge(recorder, CACHE_BYTES, &[], history.cache.bytes() as f64);
 }
 
 /// Records what the logs have dropped, and the damaged files.

@@ -1,8 +1,8 @@
 //! The request pipeline. A protocol turns its wire format into [`call::Call`]s, and the [`driver`] runs the steps:
 //!
 //! ```text
-//! accept → authenticate → ext_auth → authorize → route → guard → admit → queue → translate → send ⇄ relay → settle
-//! body     key or JWT     extAuth    limitedTo   rule    content budgets waiting dialect     backend        ledger
+//! accept → authenticate → ext_auth → authorize → route → guard → cache → admit → queue → translate → send ⇄ relay → settle
+//! body     key or JWT     extAuth    limitedTo   rule    content repeats budgets waiting dialect     backend        ledger
 //! ```
 //!
 //! | Module | Contents |

@@ -5,10 +5,12 @@
 
 use std::time::Instant;
 
+use bytes::Bytes;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_telemetry::context::RequestContext;
 
 use crate::billing::Admission;
+use crate::call::capture::Capture;
 use crate::call::plan::Plan;
 use crate::state::drain::Waiter;
 use crate::state::gateway::Gateway;
@@ -20,6 +22,8 @@ pub(crate) struct Request {
     pub(crate) context: RequestContext,
     /// Takes over the reservation if the provider continues the response in the background.
     pub(crate) handover: Option<Handover>,
+    /// Set if the response is to be stored in the response cache.
+    pub(crate) capture: Option<Box<Capture>>,
     pub(crate) drain_timeout: Waiter,
     pub(crate) is_settled: bool,
 }
@@ -40,6 +44,7 @@ impl Request {
             admission,
             context: context.take(),
             handover: None,
+            capture: None,
             drain_timeout: gateway.drain.timed_out.waiter(),
             is_settled: false,
         })
@@ -48,6 +53,13 @@ impl Request {
     /// When the rule's timeout for the entire request expires.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.plan.rule.request_timeout.map(|timeout| self.context.started + timeout)
+    }
+
+    /// Passes the next chunks for the client to the response cache, if that wants them.
+    pub(crate) fn capture(&mut self, chunks: &[Bytes]) {
+        if let Some(capture) = &mut self.capture {
+            capture.push(chunks);
+        }
     }
 
     /// Settles a request whose response has no tokens, or that has no response. Later calls do nothing.
@@ -60,6 +72,9 @@ impl Request {
 
     /// Settles a request that has failed, and returns its context, in which the caller records the refusal.
     pub(crate) fn into_context(mut self) -> RequestContext {
+        if let Some(capture) = &mut self.capture {
+            capture.give_up();
+        }
         self.settle_unmetered();
         self.context.take()
     }

@@ -58,7 +58,7 @@ impl ConsoleCall {
 
         let served = async {
             let authorized = self.ingress().authorize(self.accept()?, &mut context).await?;
-            authorized.admit(&mut context).await?.call_model(&mut context).await
+            authorized.call_model(&mut context).await
         };
         let response = Box::pin(served).await;
         let response = response.unwrap_or_else(|refusal| {

@@ -50,7 +50,7 @@ pub async fn serve(
     context.original_model.clone_from(&call.peek.written_model);
     context.streamed = call.peek.stream;
     let authorized = ingress.authorize(call, context).await?;
-    authorized.admit(context).await?.call_model(context).await
+    authorized.call_model(context).await
 }
 
 /// Reads the body, and parses the fields that routing and admission need.

@@ -5,6 +5,7 @@
 //!
 //! A *candidate* is one of the backends of the matched route rule, and is identified by its index in that rule.
 
+mod cache_use;
 pub(crate) mod capacity_wait;
 pub mod guardrails;
 
@@ -23,6 +24,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock::format_duration;
 
+pub use self::cache_use::CacheUse;
 use self::capacity_wait::CapacityWait;
 use self::guardrails::{PendingCheck, Results};
 use super::attributes::Attributes;
@@ -126,6 +128,8 @@ pub struct RequestContext {
     pub end_user: Option<String>,
     pub capacity_wait: Option<Box<CapacityWait>>,
     pub guardrails: Results,
+    /// Set if a ResponseCache covers the request.
+    pub cache: Option<CacheUse>,
     /// Set if the response is still to be read by Guardrails, or collected for the trace span. Recording the request
     /// waits for that.
     pub pending_check: Option<Arc<PendingCheck>>,
@@ -363,6 +367,7 @@ impl RequestContext {
             span_content: None,
             capacity_wait: None,
             guardrails: Results::default(),
+            cache: None,
             pending_check: None,
             original_model: String::new(),
             request_model: None,

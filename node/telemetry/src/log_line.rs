@@ -55,6 +55,10 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
         write_usage(&mut line, usage, certainty);
     }
     line.optional("cost_nano_usd", context.cost_nano_usd.as_ref());
+    if let Some(cache) = context.cache {
+        line.field("cache", cache.name());
+        line.optional("saved_nano_usd", cache.saved_nano_usd().as_ref());
+    }
     line.optional("first_token_ms", context.timing.time_to_first(context.started).map(milliseconds).as_ref());
     for (key, cost) in &context.costs {
         match cost {

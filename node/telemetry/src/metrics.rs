@@ -34,6 +34,8 @@ pub(super) const CAPACITY_REQUESTS: &str = "tollgate.capacity.requests";
 pub(super) const CAPACITY_WAIT: &str = "tollgate.capacity.wait.duration";
 pub(super) const CAPACITY_WAITING: &str = "tollgate.capacity.waiting";
 const GUARDRAIL_RESULTS: &str = "tollgate.guardrail.results";
+const CACHE_REQUESTS: &str = "tollgate.cache.requests";
+const CACHE_SAVED: &str = "tollgate.cache.saved_nano_usd";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
 pub const CLIENT_CONNECTIONS: &str = "tollgate.client.connections";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
@@ -91,6 +93,8 @@ pub const CONTENT_DROPPED: (&str, &str) = (
     "tollgate.content_log.dropped",
     "Prompts and responses that were dropped because they could not be stored.",
 );
+pub const CACHE_BYTES: (&str, &str) =
+    ("tollgate.cache.bytes", "Memory of the cached responses on this node.");
 pub const INCIDENTS_DROPPED: (&str, &str) =
     ("tollgate.incidents.dropped", "Incidents that were dropped because they could not be stored.");
 pub const BACKUP_INTERVAL: (&str, &str) =
@@ -242,6 +246,8 @@ impl Metrics {
             (CAPACITY_REQUESTS, "Requests that a Capacity covers, by outcome and by what they waited for."),
             (CAPACITY_WAITING, "Requests that wait for provider capacity."),
             (GUARDRAIL_RESULTS, "Requests and responses that a Guardrail's rule has read, by result."),
+            (CACHE_REQUESTS, "Requests that a ResponseCache covers, by result."),
+            (CACHE_SAVED, "What the responses from the cache would have cost, in billionths of a US dollar."),
             (IN_FLIGHT, "Requests in flight."),
             (CLIENT_CONNECTIONS, "Open client connections."),
             (CONFIG_PROBLEMS, "Errors in the current configuration."),
@@ -336,6 +342,12 @@ impl Metrics {
             self.recorder
                 .register_counter(&Key::from_parts(GUARDRAIL_RESULTS, labels), &METADATA)
                 .increment(1);
+        }
+        if let Some(cache) = context.cache {
+            let key = Key::from_parts(CACHE_REQUESTS, vec![Label::from_static_parts("result", cache.name())]);
+            self.recorder.register_counter(&key, &METADATA).increment(1);
+            let saved = self.recorder.register_counter(&Key::from_static_name(CACHE_SAVED), &METADATA);
+            saved.increment(cache.saved_nano_usd().unwrap_or(0));
         }
         if let Some(duration) = context.admission_duration {
             self.admission.record(duration);

@@ -12,7 +12,7 @@ use tollgate_ratelimit::Certainty;
 use tollgate_runtime::clock;
 
 use super::capacity::CapacityWait;
-use super::context::{EndReason, FailedAttempt, RequestContext, Residency};
+use super::context::{CacheUse, EndReason, FailedAttempt, RequestContext, Residency};
 use super::provider_error::ProviderError;
 use super::text::truncate;
 
@@ -20,6 +20,8 @@ use super::text::truncate;
 const MIN_WAIT: Duration = Duration::from_secs(1);
 /// The max number of failed attempts in a record. If there are more, the first ones and the last are kept.
 const MAX_ATTEMPTS: usize = 8;
+/// The backend in the record of a request that the response cache has answered.
+const CACHE_BACKEND: &str = "(cache)";
 
 /// Why a request counts as an incident: its kind, and the first sentence of its message.
 pub(super) struct Incident<'a> {
@@ -46,6 +48,9 @@ pub(super) fn with_record(
     NAMES.with_borrow_mut(|names| {
         write_name(&mut names.route, context.rule.as_ref().map(|rule| &rule.route));
         write_name(&mut names.backend, context.backend().map(|backend| &backend.name));
+        if matches!(context.cache, Some(CacheUse::Hit(_))) {
+            CACHE_BACKEND.clone_into(&mut names.backend);
+        }
         receive(&record(context, incident, names));
     });
 }

@@ -34,14 +34,14 @@ fn admins_manage_teams_and_members_only_read_them() {
 }
 
 /// Playwright and axe-core.
-struct Browser {
+pub(crate) struct Browser {
     venv: Venv,
     axe: PathBuf,
 }
 
 impl Browser {
     /// Returns `None` if the test is skipped.
-    fn prepare() -> Option<Self> {
+    pub(crate) fn prepare() -> Option<Self> {
         let prepare = || -> Result<Self, String> {
             on_path("chromium")?;
             let axe = Packages::prepare(&["axe-core@4.14.1"])?.file("axe-core/axe.min.js");
@@ -50,7 +50,7 @@ impl Browser {
         prepare().inspect_err(|reason| skip(reason, &format!("chromium; {PYTHON}; {NPM}"))).ok()
     }
 
-    fn run(&self, name: &str, variables: &[(&str, &str)]) {
+    pub(crate) fn run(&self, name: &str, variables: &[(&str, &str)]) {
         let mut environment =
             vec![("TOLLGATE", env!("CARGO_BIN_EXE_tollgate")), ("AXE", self.axe.to_str().unwrap())];
         environment.extend_from_slice(variables);

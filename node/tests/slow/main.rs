@@ -11,6 +11,7 @@ mod billing;
 mod budget_overrides;
 mod budget_reservations;
 mod bursts;
+mod cache;
 mod callers;
 mod capacity;
 mod changes;

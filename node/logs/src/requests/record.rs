@@ -43,7 +43,7 @@ pub struct Request<'a> {
     pub model: Cow<'a, str>,
     /// The matched route.
     pub route: Cow<'a, str>,
-    /// The backend that was called last.
+    /// The backend that was called last, or `(cache)` for a response from the cache.
     pub backend: Cow<'a, str>,
     /// How it ended, as `end` in the access log, or `mcp_error` if an MCP server has reported an error.
     pub reason: Cow<'a, str>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tollgate_runtime::clock::{unix_hour, unix_ms};
 use tollgate_upstream::credentials;
 
+use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::quota::{self, Account, LocalBucketError};
 use crate::refusal::Refusal;
@@ -22,7 +23,9 @@ pub(crate) fn account(
     let hour = unix_hour(unix_ms());
     // Without a region, the ledger row gets only the basic columns.
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
-    let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
+    let is_cache_hit = call.kind == Kind::CacheHit;
+    let row =
+        quota::RowContext { hour, region, is_model_call: is_cache_hit || call.kind.endpoint().is_some() };
     let source = quota::AccountSource {
         member: &gateway.member,
         config: &plan.config,
@@ -30,6 +33,9 @@ pub(crate) fn account(
     };
     let request = quota::AccountRequest { request: &facts, other_models };
     let account = quota::account(source, request, row).map_err(refusal_for)?;
+    if is_cache_hit {
+        return Ok(Arc::new(account.for_cache_hit()));
+    }
 
     let backend = &facts.candidate.backend;
     // If the client brings its own provider credential, the ledger attributes the usage to that credential.

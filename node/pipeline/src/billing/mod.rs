@@ -10,6 +10,7 @@
 pub(crate) mod account;
 pub(crate) mod active;
 pub(crate) mod bill;
+mod cache_hit;
 mod caps;
 pub(crate) mod grow;
 pub(crate) mod job;

@@ -2,7 +2,7 @@
 //! the steps consult that table through [`Kind::passes`].
 
 use tollgate_api::endpoint::{Dialect, Endpoint};
-use tollgate_crds::Candidate;
+use tollgate_crds::{CachedOperation, Candidate};
 
 use crate::state::objects;
 
@@ -19,6 +19,8 @@ pub(crate) const REALTIME: &str = "realtime";
 pub enum Kind {
     /// A request to a model API, or a turn of the Responses API over WebSocket.
     Model(Endpoint),
+    /// A model request that the response cache answers. It has passed all steps before admission as a `Model`.
+    CacheHit,
     /// One request of a batch.
     BatchLine(Endpoint),
     /// The handshake or an event of a Realtime session.
@@ -52,6 +54,8 @@ pub enum Step {
     Guardrails,
     /// The call's content is stored by its ContentLogs.
     ContentLog,
+    /// The call may be answered by the response cache.
+    Cache,
     /// The call counts toward `--max-concurrent-requests`.
     Slot,
     /// The call reserves from its budgets, and gets a ledger row.
@@ -67,7 +71,8 @@ impl Kind {
         match self {
             Self::Model(endpoint) | Self::BatchLine(endpoint) => Some(endpoint),
             Self::Realtime => Some(Endpoint::Responses),
-            Self::Http
+            Self::CacheHit
+            | Self::Http
             | Self::McpMessage
             | Self::ToolCall
             | Self::ObjectWrite
@@ -103,39 +108,47 @@ impl Kind {
     /// No arm has a wildcard, so a new kind needs a decision for each step.
     #[rustfmt::skip]
     const fn exemption(self, step: Step) -> Option<&'static str> {
-        use Kind::{BatchLine, Http, Lookup, McpMessage, Model, NewBatch, ObjectRead, ObjectWrite, Realtime, ToolCall, UploadPart};
+        use Kind::{BatchLine, CacheHit, Http, Lookup, McpMessage, Model, NewBatch, ObjectRead, ObjectWrite, Realtime, ToolCall, UploadPart};
         Some(match step {
             Step::ModelLimit => match self {
-                Model(_) | BatchLine(_) | Realtime | Http => return None,
+                Model(_) | CacheHit | BatchLine(_) | Realtime | Http => return None,
                 McpMessage | ToolCall => "each tool is checked under its own name, once its server is known",
                 ObjectWrite | ObjectRead | NewBatch | Lookup => "it gets only the rules that serve a model of the caller",
                 UploadPart => "the request that started the upload was checked",
             },
             Step::ObjectIds => match self {
-                Model(_) => return None,
+                Model(_) | CacheHit => return None,
                 BatchLine(_) | ObjectWrite | ObjectRead | NewBatch | UploadPart => "its IDs choose the account, so they are resolved with it",
                 Realtime => "only a stored prompt can name objects, and it is resolved on its own",
                 Http | McpMessage | ToolCall | Lookup => "it reaches no provider account",
             },
             Step::Guardrails => match self {
-                Model(_) | BatchLine(_) | Realtime | Http | McpMessage | ToolCall | ObjectWrite | ObjectRead | NewBatch
-                | UploadPart => return None,
+                Model(_) | CacheHit | BatchLine(_) | Realtime | Http | McpMessage | ToolCall | ObjectWrite | ObjectRead
+                | NewBatch | UploadPart => return None,
                 Lookup => "it reaches no backend",
             },
             Step::ContentLog => match self {
-                Model(_) | BatchLine(_) | Realtime | ToolCall | ObjectRead => return None,
+                Model(_) | CacheHit | BatchLine(_) | Realtime | ToolCall | ObjectRead => return None,
                 NewBatch => "each of its lines is a call",
                 ObjectWrite | UploadPart => "a file is no prompt until a call names it",
                 Http | McpMessage | Lookup => "it has no prompt",
             },
+            Step::Cache => match self {
+                Model(endpoint) if CachedOperation::of(endpoint).is_none() => "it is free, makes media, or creates a stored object",
+                Model(_) | CacheHit => return None,
+                BatchLine(_) | NewBatch => "the provider writes the results of a batch",
+                Realtime => "the provider keeps the conversation",
+                Http | McpMessage | ToolCall | ObjectWrite | ObjectRead | UploadPart => "it may have effects, or read what changes",
+                Lookup => "it reaches no backend",
+            },
             Step::Slot => match self {
-                Model(_) | Realtime | Http | ToolCall | ObjectWrite | ObjectRead | NewBatch | UploadPart => return None,
+                Model(_) | CacheHit | Realtime | Http | ToolCall | ObjectWrite | ObjectRead | NewBatch | UploadPart => return None,
                 BatchLine(_) => "the request that creates the batch has one",
                 McpMessage => "a stream stays open for hours, and streams have a limit of their own",
                 Lookup => "it is answered at once",
             },
             Step::Budgets => match self {
-                Model(_) | BatchLine(_) | Realtime | Http | ToolCall | ObjectWrite => return None,
+                Model(_) | CacheHit | BatchLine(_) | Realtime | Http | ToolCall | ObjectWrite => return None,
                 ObjectRead => "a caller must be able to fetch, stop and delete what it has paid for",
                 NewBatch => "each of its lines is a call",
                 UploadPart => "the request that started the upload was counted",
@@ -147,7 +160,7 @@ impl Kind {
                 Model(_) | Http => return None,
                 BatchLine(_) | NewBatch => "batches have limits of their own, and the provider queues them",
                 Realtime => "the provider starts responses by itself, and a live conversation cannot wait",
-                ObjectWrite | ObjectRead | UploadPart | McpMessage | ToolCall | Lookup => "it runs no model",
+                CacheHit | ObjectWrite | ObjectRead | UploadPart | McpMessage | ToolCall | Lookup => "it runs no model",
             },
         })
     }

@@ -2,6 +2,7 @@
 //! admission, and the *driver* runs the steps in order. Steps import these types instead of each other.
 
 pub mod caller;
+pub(crate) mod capture;
 pub mod checked;
 pub(crate) mod choice;
 pub mod client;

@@ -139,6 +139,7 @@ impl State {
             Kind::Realtime => Expected::InNewOutput,
             Kind::ObjectRead if !self.is_download() => Expected::InStoredOutput,
             Kind::Model(_)
+            | Kind::CacheHit
             | Kind::BatchLine(_)
             | Kind::Http
             | Kind::McpMessage
@@ -165,7 +166,7 @@ impl State {
         Ok(self.guard().filter(|guard| guard.reads(Phase::Request)).cloned())
     }
 
-    const fn guard(&self) -> Option<&Arc<Guard>> {
+    pub(super) const fn guard(&self) -> Option<&Arc<Guard>> {
         if let Guarding::Selected(guard) = &self.guarding { guard.as_ref() } else { None }
     }
 
@@ -189,6 +190,9 @@ impl State {
             Format::API
         };
         if let Some(masked) = self.inspect(&body, format, context).await? {
+            if self.call.kind.passes(Step::Cache) && !self.plan.config.snapshot.response_caches.is_empty() {
+                self.unmasked_body = Some(body);
+            }
             let call = &mut self.call;
             // Replace the body, and update everything that was derived from the old one.
             call.memory.grow(masked.len())?;
@@ -279,6 +283,7 @@ impl State {
             Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
             Kind::ObjectRead if self.is_download() => Protocol::File,
             Kind::Model(_)
+            | Kind::CacheHit
             | Kind::BatchLine(_)
             | Kind::Realtime
             | Kind::ObjectWrite

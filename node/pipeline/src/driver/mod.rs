@@ -18,6 +18,7 @@
 
 mod attempts;
 mod batch;
+mod cache;
 mod check;
 mod content;
 mod dry_run;
@@ -99,6 +100,8 @@ struct State {
     guarding: Guarding,
     /// Set once the prompt is recorded.
     recorder: Option<Arc<Recorder>>,
+    /// The body before Guardrails changed it. It is kept only for the key of the response cache.
+    unmasked_body: Option<Bytes>,
 }
 
 impl Ingress<'_> {
@@ -206,7 +209,8 @@ impl Authorized {
     /// A copy without the body, for one of several messages or turns.
     #[must_use]
     pub fn fork(&self) -> Self {
-        let State { gateway, call, plan, http, granted, guarding: _, recorder: _ } = &*self.0;
+        let State { gateway, call, plan, http, granted, guarding: _, recorder: _, unmasked_body: _ } =
+            &*self.0;
         let call = Call { peek: call.peek.clone(), ..call.of_same_model() };
         Self(Box::new(State {
             gateway: Arc::clone(gateway),
@@ -216,6 +220,7 @@ impl Authorized {
             granted: granted.clone(),
             guarding: Guarding::Unselected,
             recorder: None,
+            unmasked_body: None,
         }))
     }
 
@@ -313,6 +318,7 @@ impl State {
             granted: Vec::new(),
             guarding: Guarding::Unselected,
             recorder: None,
+            unmasked_body: None,
         }
     }
 

@@ -13,6 +13,7 @@ use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::price::UsageBounds;
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use tollgate_ratelimit::searches::Searches;
+use tollgate_ratelimit::unit::Unit;
 
 use super::request_buckets::RequestBuckets;
 use crate::quota::usage_stats::{LearnedPrice, UsageStats, UsageStatsRegistry};
@@ -40,7 +41,7 @@ pub(crate) struct Account {
     /// All budgets that cover the request. `buckets` is the same, except that it omits the cost budgets if the model is
     /// free.
     pub(crate) covering: Arc<RequestBuckets>,
-    /// If the homes of some budgets have counted the request, `buckets` lacks them, and this has all.
+    /// All budgets, if `buckets` lacks some: those that their homes have counted, or that a cache hit does not use.
     reported: Option<Arc<RequestBuckets>>,
     /// `None` if the model has no known price.
     pub price: Option<Arc<Price>>,
@@ -174,6 +175,22 @@ impl Account {
         Self { key, billings: Arc::default(), ..self.clone() }
     }
 
+    /// Returns a copy for a request that the response cache answers. Only limits on requests apply, and its ledger row
+    /// names no account at a provider.
+    pub(crate) fn for_cache_hit(&self) -> Self {
+        let counts_requests = |index: &usize| self.covering[*index].budget.budget.unit == Unit::Requests;
+        let buckets = Arc::new(self.covering.only((0..self.covering.len()).filter(counts_requests)));
+        Self {
+            covering: Arc::clone(&buckets),
+            buckets,
+            reported: Some(Arc::clone(&self.buckets)),
+            price: None,
+            key: Arc::new(self.key.billed(Some(""), self.key.value(Column::BilledModel), PriceSource::Cache)),
+            learned: Arc::default(),
+            ..self.clone()
+        }
+    }
+
     /// Adds the cost budgets back if a request may cost something although its model is free. That is so if it also
     /// uses other models, or if earlier responses of this model had a cost.
     pub(crate) fn with_needed_budgets(self: Arc<Self>, uses_other_models: bool) -> Arc<Self> {
@@ -189,7 +206,7 @@ impl Account {
 
     /// Returns a copy that is charged only to `local`, because the homes of the rest have counted the request.
     pub(crate) fn charged_locally(&self, local: RequestBuckets) -> Self {
-        Self { buckets: Arc::new(local), reported: Some(Arc::clone(&self.buckets)), ..self.clone() }
+        Self { buckets: Arc::new(local), reported: Some(Arc::clone(self.reported_buckets())), ..self.clone() }
     }
 
     /// The budgets that the response's headers report on.

@@ -144,6 +144,8 @@ pub enum Refusal {
         "ContentLog {policy} must store this request, and the caller's `limitedTo` forbids that on this node"
     )]
     NotRecordedHere { policy: String },
+    #[error("the response is not in the cache, and the request has `Cache-Control: only-if-cached`")]
+    NotCached,
     #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -321,6 +323,7 @@ impl Refusal {
             Self::Full(_) => "busy",
             Self::Guardrail(refusal) => refusal.reason(),
             Self::NoCapacity(_) => "no_capacity",
+            Self::NotCached => "not_cached",
             Self::Draining => "draining",
             Self::Unconfirmed => "unconfirmed_cluster",
             Self::NoConfiguration => "no_configuration",
@@ -442,6 +445,7 @@ impl Refusal {
             | Self::Interrupted { .. }
             | Self::InvalidResponse { .. } => (Code::BAD_GATEWAY, Kind::Upstream, ByStatus),
             Self::CredentialRejected { .. } => (Code::BAD_GATEWAY, Kind::Upstream, Never),
+            Self::NotCached => (Code::GATEWAY_TIMEOUT, Kind::NotFound, Never), // RFC 9111, section 5.2.1.7
             Self::UpstreamTimeout { .. } => (Code::GATEWAY_TIMEOUT, Kind::Timeout, ByStatus),
             Self::Upstream { status, .. } => (*status, Kind::Upstream, ByStatus),
             Self::BadQuery(error) => (error.status, error.kind, Never),

@@ -11,6 +11,7 @@ pub(crate) mod accept;
 pub(crate) mod admit;
 pub(crate) mod authenticate;
 pub(crate) mod authorize;
+pub(crate) mod cache;
 pub(crate) mod content;
 pub(crate) mod ext_auth;
 pub mod guardrails;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tollgate_api::exchange::ResponseStats;
 use tollgate_cluster::wallet::PendingWrite;
 use tollgate_crds::{CostInputs, EvalError};
-use tollgate_ratelimit::Certainty;
+use tollgate_ratelimit::{Certainty, Savings};
 use tollgate_routing::health::Outcome;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::provider_error::ProviderError;
@@ -88,6 +88,7 @@ impl Request {
         let is_complete = self.context.end == EndReason::Complete;
         // The budget whose output cap has ended the response, if any.
         let capped_by = if is_complete { admission.capped_by(&counted) } else { None };
+        let earlier_cost = admission.cost_nano_usd.unwrap_or(0);
         let (cost, write) = admission.settle(&mut counted, stats, timing).unwrap_or_default();
         self.context.cost_nano_usd = cost;
         admission.close();
@@ -100,6 +101,8 @@ impl Request {
         }
         self.context.provider_error =
             stats.failure.as_deref().map(|error| Box::new(ProviderError::of(error, None)));
+        let cost_nano_usd = cost.unwrap_or(0).saturating_sub(earlier_cost);
+        self.end_capture(stats, Savings { requests: 1, tokens: counted.usage.total, cost_nano_usd });
         if self.context.is_abandoned {
             self.context.end = EndReason::ClientGone;
         }
@@ -111,6 +114,19 @@ impl Request {
             self.context.costs = costs(stats, &self.context);
         }
         write
+    }
+
+    /// Tells the response cache how the response has ended.
+    fn end_capture(&mut self, stats: &ResponseStats, savings: Savings) {
+        let Some(mut capture) = self.capture.take() else { return };
+        match self.context.end {
+            EndReason::Complete => capture.finish(stats, savings),
+            // Only this caller has a problem, so an identical request takes over.
+            EndReason::ClientGone | EndReason::Truncated | EndReason::Refused(_) => drop(capture),
+            EndReason::UpstreamClosed | EndReason::UpstreamMalformed | EndReason::TimedOut => {
+                capture.give_up();
+            }
+        }
     }
 }
 

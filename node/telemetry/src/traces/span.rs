@@ -14,7 +14,7 @@ use tollgate_runtime::clock;
 use super::attribution::Attribution;
 use super::{SpanContent, SpanIds};
 use crate::attributes::{Attributes, Signal};
-use crate::context::{EndReason, RequestContext};
+use crate::context::{CacheUse, EndReason, RequestContext};
 use crate::text::truncate;
 
 /// A finished span. The request's worker copies it from the request context, and the exporter thread encodes it.
@@ -58,6 +58,7 @@ impl Span {
             ("tollgate.request_id", Some(context.request_id())),
             ("tollgate.route", route.as_deref()),
             ("tollgate.backend", backend_name.as_deref()),
+            ("tollgate.cache", context.cache.map(CacheUse::name)),
         ];
         let usage = context.usage.map(|(usage, _)| usage);
         let numbers = [

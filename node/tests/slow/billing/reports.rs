@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
-use tollgate_harness::{Client, MockProvider, TestRequest, until};
+use tollgate_harness::{Client, Gateway, MockProvider, TestRequest, until};
 
 use super::{ADMIN_KEY, Company, KEY, causes, cli, cli_json, manifest, plant, within_one_day};
+use crate::every_route::resource;
 use crate::ledger::warnings::hook;
 
 const VENDORS: [&str; 2] = ["OpenAI", "Anthropic"];
@@ -34,6 +35,21 @@ impl Company {
         let [input, cached, written, output] = ["input", "cached", "cache_written", "output"]
             .map(|name| total[format!("{name}_tokens")].as_i64().unwrap());
         (input - cached - written) * 1_000 + cached * 100 + written * 1_250 + output * 4_000
+    }
+}
+
+#[tokio::test]
+async fn hits_of_the_response_cache_are_not_expected_on_the_bill() {
+    within_one_day().await;
+    for vendor in VENDORS {
+        let provider = MockProvider::start(&["--bill"]).await;
+        let cached = manifest(&provider, vendor, "") + &resource("ResponseCache", "all", "");
+        let company = Company { gateway: Gateway::start(&cached).await, provider };
+        let request = TestRequest::chat("small");
+        let cost = company.call("red", request.clone()).await;
+        let before = company.comparison().await;
+        assert_eq!((company.call("red", request).await, company.billed().await), (0, cost));
+        assert_eq!((company.comparison().await, causes(&before)), (before.clone(), json!({})));
     }
 }
 

@@ -81,8 +81,13 @@ impl Upstream {
 
     /// Whether a request target, a body or a WebSocket message has contained `text`.
     pub(crate) fn has_received(&self, text: &str) -> bool {
+        self.count_with(text) > 0
+    }
+
+    /// The number of requests and events that had `text`.
+    pub(crate) fn count_with(&self, text: &str) -> usize {
         let finder = memchr::memmem::Finder::new(text);
-        self.state.received.lock().iter().any(|one| finder.find(one.as_bytes()).is_some())
+        self.state.received.lock().iter().filter(|one| finder.find(one.as_bytes()).is_some()).count()
     }
 
     pub(crate) fn received_count(&self) -> usize {

@@ -9,6 +9,7 @@ use super::entry::Entry;
 use super::policy::{Policy, SESSION_HEADER};
 use super::requests::Content;
 use super::table::{Expectation, expectation};
+use super::way::Way;
 use crate::every_route::socket::Refused;
 use crate::every_route::upstream::{BATCH_LINES, EXPENSIVE, HOLD, Upstream};
 use crate::every_route::{post, signed};
@@ -96,8 +97,22 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
         }
         Policy::Ledger | Policy::AccessLog | Policy::RequestLog => served(caller.call(&plain).await),
         Policy::ContentLog => verify_stored(caller, expected).await,
+        Policy::Cache => verify_cached(caller, expected).await,
     }
     caller.disconnect();
+}
+
+/// Repeats a call that has content, and checks whether the upstream gets that again.
+async fn verify_cached(caller: &mut Caller<'_>, expected: Expectation) {
+    let content = Content::new("");
+    served(caller.call(&content).await);
+    let first = caller.upstream.count_with(&content.marker);
+    if first == 0 {
+        return assert_ne!(expected, Expectation::Applies, "it has no content");
+    }
+    served(caller.send(&content).await);
+    let is_cached = expected == Expectation::Applies && caller.way.is_none_or(Way::is_cached);
+    assert_eq!(caller.upstream.count_with(&content.marker) == first, is_cached, "{expected:?}");
 }
 
 async fn verify_stored(caller: &mut Caller<'_>, expected: Expectation) {

@@ -116,6 +116,8 @@ impl Entry {
             Kind::McpMessage => vec![Self::McpMessage, Self::McpStream],
             Kind::ToolCall => vec![Self::ToolCall, Self::McpBatch],
             Kind::Lookup => vec![Self::ModelList, Self::KeyInfo],
+            // It has a column.
+            Kind::CacheHit => Vec::new(),
             // These have their rows by WebSocket API and by action.
             Kind::Realtime | Kind::ObjectWrite | Kind::ObjectRead | Kind::NewBatch | Kind::UploadPart => {
                 Vec::new()

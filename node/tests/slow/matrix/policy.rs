@@ -46,6 +46,8 @@ pub(super) enum Policy {
     RequestLog,
     /// A ContentLog for all requests.
     ContentLog,
+    /// A ResponseCache for all requests.
+    Cache,
 }
 
 /// What a column's policy selects.
@@ -72,6 +74,7 @@ impl Policy {
             Step::Capacity,
             Step::Guardrails,
             Step::ContentLog,
+            Step::Cache,
         ];
         let access = Access {
             policy: String::new(),
@@ -106,6 +109,7 @@ impl Policy {
             Step::ObjectIds | Step::Slot => Vec::new(),
             Step::Guardrails => vec![Self::GuardrailBlock, Self::GuardrailMask, Self::ResponseBlock],
             Step::ContentLog => vec![Self::ContentLog],
+            Step::Cache => vec![Self::Cache],
             Step::Capacity => vec![Self::Capacity],
             Step::Budgets => vec![
                 Self::RequestBudget,
@@ -148,6 +152,7 @@ impl Policy {
             | Self::GuardrailBlock
             | Self::GuardrailMask
             | Self::ResponseBlock
+            | Self::Cache
             | Self::ContentLog => true,
             // A Capacity selects the model that a backend is asked for. The matrix checks that this is never an alias.
             Self::Capacity
@@ -194,6 +199,7 @@ impl Policy {
             | Self::Ledger
             | Self::AccessLog
             | Self::RequestLog
+            | Self::Cache
             | Self::ContentLog => "",
         }
     }
@@ -240,6 +246,7 @@ impl Policy {
                 guardrail(&format!("patterns: ['.+'], applyTo: Responses, roles: [{ALL_ROLES}]"))
             }
             Self::ContentLog => routes.to_owned() + &policy("ContentLog", "all", "") + &content_reader(""),
+            Self::Cache => routes.to_owned() + &policy("ResponseCache", "all", ""),
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
             Self::Revocation
             | Self::ModelLimit

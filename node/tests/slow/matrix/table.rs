@@ -41,6 +41,7 @@ pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
         Policy::Ledger => ledger(entry),
         Policy::AccessLog | Policy::RequestLog => access_log(entry),
         Policy::ContentLog => content_log(entry),
+        Policy::Cache => cache(entry),
     }
 }
 
@@ -190,6 +191,32 @@ fn response_guardrail(entry: Entry) -> Expectation {
         TunnelBytes => Exempt("the gateway does not know the tunnel's protocol, so its handshake counts as unreadable"),
         ResponsesHandshake | RealtimeHandshake | TunnelHandshake | HttpStream | McpStream => Exempt("it has no content yet"),
         WarmUp | ModelList | KeyInfo | DryRun => Exempt("the gateway responds by itself"),
+    }
+}
+
+#[rustfmt::skip]
+fn cache(entry: Entry) -> Expectation {
+    use Endpoint::{
+        ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache, Decisions,
+        Embeddings, GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Interactions, Messages,
+        Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+    };
+    match entry {
+        Model(ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent | CohereChat | Rerank)
+        | Cloud(
+            Sdk::AzureChat | Sdk::VertexMessages | Sdk::BedrockInvoke | Sdk::BedrockEmbedding | Sdk::BedrockConverse
+            | Sdk::GeminiEmbedding,
+        )
+        | ResponsesTurn => Applies,
+        Model(InputTokens | CountTokens | Tokenize | CountContents | Moderations) => Exempt("it is free"),
+        Model(ImageGenerations | ImageEdits | ImageVariations | Speech | Transcriptions | Translations)
+        | Cloud(Sdk::AzureForm) => Exempt("it makes or reads media"),
+        Model(Compact | CreateCache | Interactions | SystemOne | Decisions) => Exempt("it may create a stored object"),
+        BatchCreation | BatchLine(_) => Exempt("the provider writes the results of a batch"),
+        RealtimeHandshake | RealtimeResponse | RealtimeAudio | RealtimeEvent => Exempt("the provider keeps the conversation"),
+        ResponsesHandshake | WarmUp | Upload | UploadPart | ObjectWrite(_) | ObjectRead(_) | HttpRequest | HttpStream
+        | TunnelHandshake | TunnelBytes | McpMessage | McpStream | ToolCall | McpBatch | ModelList | KeyInfo
+        | DryRun => Exempt("it runs no model"),
     }
 }
 

@@ -54,6 +54,11 @@ impl Way {
         Self::ImageTool,
     ];
 
+    /// The cache stores no response of a fallback, or of a request that has the provider call further models.
+    pub(super) const fn is_cached(self) -> bool {
+        !matches!(self, Self::Fallback | Self::Advisor | Self::ListedFallback | Self::ImageTool)
+    }
+
     pub(super) const fn entry(self) -> Entry {
         match self {
             Self::Alias | Self::Fallback => Entry::Model(Endpoint::ChatCompletions),

@@ -8,6 +8,8 @@ use super::traffic::Team;
 pub(super) const STALL: Duration = Duration::from_secs(10);
 /// What an election may add to a team's mean wait.
 const ELECTION: Duration = Duration::from_secs(2);
+/// How long a request waits for the node that stores its cached response.
+const LOOKUP: Duration = Duration::from_millis(250);
 
 /// A difference from a plain cluster of three nodes with a healthy provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +43,8 @@ pub(super) enum Change {
     AnotherNode,
     /// A further node serves traffic from behind a slow link.
     FarNode,
+    /// The responses of `Search` and `Writers` are cached. No call repeats another.
+    Cache,
 
     /// The node that has the configuration file restarts.
     Restart,
@@ -52,6 +56,8 @@ pub(super) enum Change {
     LostMachine,
     /// The same for the leader.
     LostLeader,
+    /// A further node, which stores cached responses but gets no traffic, hangs and is then lost.
+    HungCacheNode,
     /// No disk completes a flush for `STALL`.
     StalledDisks,
     /// An operator applies manifests that take seconds to reach a far node.
@@ -75,7 +81,7 @@ pub(super) struct Harm {
 
 impl Change {
     pub(super) const PROVIDER_FAULTS: [Self; 2] = [Self::ServerErrors, Self::Passing429s];
-    pub(super) const FEATURES: [Self; 10] = [
+    pub(super) const FEATURES: [Self; 11] = [
         Self::DeadFallback,
         Self::UnfitFallback,
         Self::Capacity,
@@ -86,6 +92,7 @@ impl Change {
         Self::MergedMcpPolicy,
         Self::AnotherNode,
         Self::FarNode,
+        Self::Cache,
     ];
     pub(super) const EVENTS: [Self; 8] = [
         Self::UnbracedVariable,
@@ -105,7 +112,12 @@ impl Change {
             Self::Passing429s if team == Team::Batch => Harm { responses: 2, ..none },
             Self::LostMachine => Harm { budget_ppm: 500, ..none },
             Self::LostLeader => Harm { budget_ppm: 500, wait: ELECTION, ..none },
+            Self::HungCacheNode if matches!(team, Team::Search | Team::Writers) => {
+                Harm { wait: LOOKUP, ..none }
+            }
             Self::Passing429s
+            | Self::Cache
+            | Self::HungCacheNode
             | Self::ServerErrors
             | Self::DeadFallback
             | Self::UnfitFallback

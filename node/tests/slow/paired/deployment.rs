@@ -55,6 +55,11 @@ impl Node {
         assert!(process.exited().await.success(), "{}", process.output());
     }
 
+    /// Stops the node's process, but leaves its connections open.
+    pub(super) fn hang(&self) {
+        self.process.borrow().as_ref().unwrap().signal(tollgate_harness::process::Signal::STOP);
+    }
+
     /// Kills the node for good.
     pub(super) fn lose(&self) {
         self.state.set(State::Lost);

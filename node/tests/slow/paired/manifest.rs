@@ -40,6 +40,11 @@ pub(super) fn file(provider: &Provider, changes: &[Change]) -> String {
             "match: {backends: [bulk]}, limits: {tokensPerMinute: 2M}, burst: 2s, maxWait: 10s",
         );
     }
+    if changes.contains(&Change::Cache) {
+        for team in ["search", "writers"] {
+            text += &resource("ResponseCache", team, &format!("match: {{team: {team}}}"));
+        }
+    }
     if changes.contains(&Change::PhoneGuardrail) {
         text += &resource("Guardrail", "phones", "rules: [{name: phones, detect: [phone], action: Mask}]");
     }

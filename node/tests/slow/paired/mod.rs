@@ -68,6 +68,19 @@ async fn a_typo_in_a_new_budget() {
 }
 
 #[tokio::test]
+async fn a_hung_cache_node() {
+    row(&[Change::Cache], Change::HungCacheNode).await;
+}
+
+#[tokio::test]
+async fn a_lost_machine_with_a_cache() {
+    Box::pin(
+        Pair { seed: ROW_SEED, given: Vec::new(), changes: vec![Change::Cache, Change::LostMachine] }.check(),
+    )
+    .await;
+}
+
+#[tokio::test]
 async fn a_lost_machine() {
     row(&[], Change::LostMachine).await;
 }

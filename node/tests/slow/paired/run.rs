@@ -76,6 +76,10 @@ impl Run {
         if changes.contains(&Change::AnotherNode) {
             deployment.add(ports::reserve(), &[]).await;
         }
+        if changes.contains(&Change::HungCacheNode) {
+            deployment.add(ports::reserve(), &["--learner"]).await;
+            deployment.nodes.last().unwrap().state.set(State::Down);
+        }
         let mut link = None;
         if changes.contains(&Change::FarNode) {
             let port = ports::reserve();
@@ -99,7 +103,11 @@ impl Run {
 
     pub(super) async fn play(&self, calls: &[Call]) -> Results {
         let mut results = self.play_phase(calls, Phase::Before).await;
+        // A node that is down before the events is that of `Change::HungCacheNode`.
+        let hung = self.deployment.nodes.iter().find(|node| node.state.get() == State::Down);
+        hung.inspect(|node| node.hang());
         let (during, ()) = tokio::join!(self.play_phase(calls, Phase::During), self.play_events(calls));
+        hung.inspect(|node| node.lose());
         results.extend(during);
         // A new key would be held while a policy is broken.
         self.deployment.remove_invalid();

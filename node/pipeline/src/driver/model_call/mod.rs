@@ -8,7 +8,7 @@
 //! moved on to a fallback's queue *returns* to its *origin*, the earlier candidate, if it gets a clearance there first.
 
 mod rate_limits;
-mod stored_objects;
+pub(super) mod stored_objects;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,10 +26,11 @@ use tollgate_telemetry::dropped_fields;
 use super::attempts::{self, Exchange};
 use super::model_request::ModelRequest;
 use super::receipt::Receipt;
-use super::{Admitted, State, take_clearance, token_count};
+use super::{Admitted, Authorized, State, take_clearance, token_count};
 use crate::billing::Admission;
 use crate::billing::meter::MeteredUsage;
 use crate::call::Call;
+use crate::call::capture::Capture;
 use crate::call::checked::Checked;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
@@ -42,6 +43,7 @@ use crate::state::gateway::Gateway;
 use crate::steps::queue::{Entry, Origin};
 use crate::steps::relay::forwarding::{Failed, Forwarding, Outcome};
 use crate::steps::relay::respond::Relayed;
+use crate::steps::relay::steps::ResponseSteps;
 use crate::steps::relay::{ResponseBody, waiting};
 use crate::steps::retry::{Cause, Next, Remedy};
 use crate::steps::send::error::{AttemptError, Reported};
@@ -77,24 +79,44 @@ struct ModelCall<'a> {
     returning: Option<Box<Clearance>>,
 }
 
+impl Authorized {
+    /// Answers a model call from the response cache, or admits it and sends it to its backends. Returns when the first
+    /// output arrives. For a stream, may return earlier if the backend is slow.
+    pub async fn call_model(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
+        if !self.0.plan.config.snapshot.response_caches.is_empty() {
+            return Box::pin(self.call_model_with_cache(context)).await;
+        }
+        self.admit(context).await?.call_model(None, context).await
+    }
+}
+
 impl Admitted {
     /// Sends the call to its backends, with failover, and passes the response through its Guardrails and ContentLogs.
-    /// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
-    pub async fn call_model(
+    pub(super) async fn call_model(
         mut self,
+        capture: Option<Box<Capture>>,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
+        let steps = self.model_response_steps(context);
+        steps.apply(self.forward(capture, context).await).await.map(Checked::into_inner)
+    }
+
+    pub(super) fn model_response_steps(&mut self, context: &mut RequestContext) -> ResponseSteps {
         let steps = self.response_steps(context);
         if steps.guard.is_some() {
             // Guardrails read events. If the client wants a JSON list instead, they build it afterwards.
             self.state.call.peek.as_list = false;
         }
-        steps.apply(self.forward(context).await).await.map(Checked::into_inner)
+        steps
     }
 
     /// Runs the attempts in a future that owns the call, so that they can outlive the client's request if its final
     /// usage is needed.
-    async fn forward(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
+    async fn forward(
+        self,
+        capture: Option<Box<Capture>>,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
         let State { gateway, call, plan, .. } = *self.state;
         let Kind::Model(endpoint) = call.kind else { return Err(route::not_found(&call)) };
         let is_stream = call.peek.stream && endpoint.has_output();
@@ -104,7 +126,8 @@ impl Admitted {
         let has_default_timeouts = plan.rule.retry_policy.headers_timeout.is_some();
 
         let client = Arc::new(ClientLink::new(&self.admission.was_sent));
-        let request = Request::new(&gateway, plan, self.admission, context);
+        let mut request = Request::new(&gateway, plan, self.admission, context);
+        request.capture = capture;
         let sender = Sender { gateway, call, endpoint, client: Arc::clone(&client) };
         // An `async fn` that took `sender` by value would have room for it twice.
         let future = Box::pin(async move { sender.serve(request).await });

@@ -88,6 +88,12 @@ impl ObjectCipher {
         self.tag(&[b"masks"])
     }
 
+    /// The key of an entry in the response cache.
+    pub(crate) fn cache_key(&self, parts: [&[u8]; 3]) -> [u8; 32] {
+        let [description, body, unmasked_body] = parts;
+        self.tag(&[b"response cache", description, body, unmasked_body])
+    }
+
     /// The owner ID of the values that were masked for a consumer, or for one of its end users. No client has it.
     pub(crate) fn masks_of(&self, consumer: &Consumer, end_user: Option<&str>) -> Owner {
         let kind: &[u8] = if end_user.is_some() { b"end user's masks" } else { b"consumer's masks" };

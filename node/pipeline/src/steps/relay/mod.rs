@@ -131,8 +131,9 @@ impl ModelStream {
         chunks: Vec<Bytes>,
         upstream: UpstreamResponse,
         metered: Metered,
-        request: Box<Request>,
+        mut request: Box<Request>,
     ) -> Self {
+        request.capture(&chunks);
         let timeouts =
             Timeouts::new(request.deadline(), request.plan.rule.stream_idle_timeout, Instant::now());
         let mut stream = Self {
@@ -251,6 +252,7 @@ impl ModelStream {
         {
             keep_alive.record_activity(now);
         }
+        self.request.capture(&self.scratch);
         self.buffer.extend(self.scratch.drain(..));
         self.metered.tick(now);
         self.timeouts.record_activity(now);
@@ -282,6 +284,7 @@ impl ModelStream {
     /// Buffers the processor's last output. The response fails if the processor finds it incomplete or malformed.
     fn finish(&mut self) {
         let finished = self.metered.response.processor.finish(&mut self.scratch);
+        self.request.capture(&self.scratch);
         self.buffer.extend(self.scratch.drain(..));
         match finished {
             Ok(()) => self.complete(),

@@ -3,10 +3,11 @@
 //! A body that is already complete is settled here. Otherwise the body owns the `Request`, and settles it
 //! when it ends or the client disconnects.
 
-use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use tollgate_cluster::wallet::PendingWrite;
+use tollgate_history::cache::Entry;
 use tollgate_ratelimit::money::format_dollars;
-use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::context::{CacheUse, EndReason, RequestContext};
 
 use super::unmetered::{Relay, Source, Unmetered};
 use super::{ModelStream, ResponseBody};
@@ -53,6 +54,7 @@ pub(crate) fn when_done(response: ModelResponse, mut request: Box<Request>) -> R
                 request.context.record_truncation(exhausted);
             }
             request.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+            request.capture(&chunks);
             unwritten = request.settle(&metered);
             write_cost_headers(&request.context, &mut headers);
             charged = Charged::Yes;
@@ -67,6 +69,31 @@ pub(crate) fn when_done(response: ModelResponse, mut request: Box<Request>) -> R
     }
     let mut response = Response::new(body);
     *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    Relayed { response, unwritten }
+}
+
+/// Builds the client's response from an entry of the response cache, and settles the request as one without usage.
+pub(crate) fn cached(entry: Entry, mut request: Box<Request>) -> Relayed {
+    let Entry { headers, savings, body, .. } = entry;
+    let headers = headers.into_iter().filter_map(|(name, value)| {
+        Some((HeaderName::try_from(name).ok()?, HeaderValue::try_from(value).ok()?))
+    });
+    let mut headers: HeaderMap = headers.collect();
+    let report = request.admission.budget_report();
+    let unwritten = request.admission.settle_cache_hit(savings);
+
+    let context = &mut request.context;
+    context.status = StatusCode::OK;
+    context.end = EndReason::Complete;
+    context.reply_bytes = body.len() as u64;
+    context.cost_nano_usd = Some(0);
+    context.cache = Some(CacheUse::Hit(savings));
+    write_cost_headers(context, &mut headers);
+    if let Some(report) = report {
+        report.write(context.dialect(), Charged::Yes, &mut headers);
+    }
+    let mut response = Response::new(ResponseBody::from_bytes(body));
     *response.headers_mut() = headers;
     Relayed { response, unwritten }
 }

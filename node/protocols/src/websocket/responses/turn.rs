@@ -137,7 +137,7 @@ impl<'a> Turn<'a> {
             context.operation = "responses_warmup";
             return Ok(warmup_response(authorized.call().model.name()));
         }
-        let response = authorized.admit(context).await?.call_model(context).await;
+        let response = authorized.call_model(context).await;
         response.map_err(|refusal| match stored_id {
             // Report the missing response as an unknown object, because only that error makes a client send its history
             // again after it has reconnected.
