@@ -18,6 +18,7 @@ mod access;
 mod addresses;
 mod aliases;
 mod backends;
+mod cache;
 mod clouds;
 mod config;
 mod database;
@@ -121,6 +122,7 @@ pub fn convert(input: Input<'_>) -> Result<Output, ImportError> {
     let models = routes::write(&mut import, &deployments.all, &mut sections);
     let policy = settings::write(&mut import, &mut sections, &models)?;
     guardrails::write(&mut import, &mut config);
+    cache::write(&mut import, &mut sections.library);
     if let Some(export) = input.database {
         keys::write(&mut import, &database::Database::parse(export)?, &models, &policy)?;
     }

@@ -12,7 +12,7 @@ use super::variables::map_strings;
 /// Leaves room for a suffix within the 63 characters of a DNS label.
 const MAX_NAME_CHARS: usize = 54;
 /// The order of kinds in the output.
-const KINDS: [&str; 12] = [
+const KINDS: [&str; 13] = [
     "AIServiceBackend",
     "Backend",
     "ConfigMap",
@@ -25,6 +25,7 @@ const KINDS: [&str; 12] = [
     "Consumer",
     "Budget",
     "Guardrail",
+    "ResponseCache",
 ];
 
 #[derive(Default)]

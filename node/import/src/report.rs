@@ -24,7 +24,7 @@ const REASONS: [(Kind, &str, &str); 13] = [
     (Kind::Dropped, "database_ redis_ store_prompts disable_spend proxy_batch_write",
         "Tollgate needs no database or Redis"),
     (Kind::Dropped, "store_model_in_db", "Models that are stored in LiteLLM's database are not imported"),
-    (Kind::Dropped, "cache", "Tollgate does not cache responses"),
+    (Kind::Dropped, "cache", "Tollgate caches responses as a ResponseCache says, which is imported from litellm_settings.cache"),
     (Kind::Dropped, "callback success_callback failure_callback service_callback langfuse otel",
         "Tollgate runs no callbacks. It has an access log, Prometheus metrics and OpenTelemetry traces"),
     (Kind::Dropped, "allowed_fails cooldown_time disable_cooldowns retry_ model_group_retry background_health health_check",
