@@ -81,18 +81,15 @@ fn respond(request: &Request<Bytes>, number: usize, gate: &Arc<SetOnce<()>>) -> 
     let padding = if body.contains("LONG") { "0".repeat(32 << 10) } else { String::new() };
     let answer = format!("{number}{echoed}{padding}");
     let is_stream = body.contains(r#""stream":true"#) || request.uri().path().contains("stream");
+    let usage = if body.contains("VERBOSE") { r#"100,"total_tokens":111"# } else { r#"7,"total_tokens":18"# };
+    let with_usage = |text: String| text.replace(r#"7,"total_tokens":18"#, usage);
 
     let mut script = if body.contains("DOWN") {
         Script::json(503, r#"{"error": {"message": "Unavailable."}}"#)
     } else if is_stream {
-        Script::stream(format.stream(&[&answer]))
-    } else if body.contains("VERBOSE") {
-        Script::json(
-            200,
-            format.response(&answer).replace(r#""completion_tokens":7"#, r#""completion_tokens":100"#),
-        )
+        Script::stream(format.stream(&[&answer]).into_iter().map(with_usage).collect())
     } else {
-        Script::json(200, format.response(&answer))
+        Script::json(200, with_usage(format.response(&answer)))
     };
     if body.contains("CUT") {
         script.steps.pop();
