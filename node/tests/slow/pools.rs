@@ -1,17 +1,14 @@
 //! InferencePools: in any client dialect, a request goes to the endpoint that the picker selects, or else to the least
 //! loaded one.
 
-#[expect(dead_code, reason = "shared with the gateway, which uses all of them")]
-#[path = "../../upstream/src/pool/picker/messages.rs"]
-mod messages;
 mod picker;
 mod server;
 
-use messages::{Kind, ProcessingRequest, Request};
 use picker::{Decision, Picker};
 use server::Server;
 use tollgate_harness::manifest::{GATEWAY, route};
 use tollgate_harness::{Gateway, TestRequest, until};
+use tollgate_upstream::ext_proc::messages::{Kind, ProcessingRequest, Request};
 
 use crate::capacity::{capacity, enqueue, spawn, until_waiting};
 

@@ -68,6 +68,11 @@ pub fn is_account_header(backend: &Backend, name: &HeaderName) -> bool {
     ACCOUNT_HEADERS.contains(name) || (OTHER_KEY_HEADERS.contains(name) && has_credential(backend))
 }
 
+/// Whether a request header carries a credential for another gateway or proxy.
+pub fn is_other_key(name: &HeaderName) -> bool {
+    OTHER_KEY_HEADERS.contains(name)
+}
+
 fn has_credential(backend: &Backend) -> bool {
     backend.credential.is_some()
         || backend.azure.is_some()

@@ -22,6 +22,7 @@ pub mod connect;
 pub mod credentials;
 mod exchange;
 pub mod ext_auth;
+pub mod ext_proc;
 mod fetch;
 pub mod keys;
 pub mod monitor;

@@ -15,8 +15,7 @@ use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-
-use super::messages::{
+use tollgate_upstream::ext_proc::messages::{
     BodyMutation, CommonResponse, HeaderMutation, HeaderValue, HeaderValueOption, HttpStatus,
     ImmediateResponse, Mutation, PROCESS, PhaseResponse, ProcessingRequest, ProcessingResponse,
     Request as Told, Response as Said, StreamedBody,
@@ -135,7 +134,7 @@ fn framed(reply: &ProcessingResponse) -> Frame<Bytes> {
 }
 
 fn responses(decision: &Decision, body: Bytes) -> Vec<ProcessingResponse> {
-    let reply = |response| ProcessingResponse { response: Some(response), dynamic_metadata: None };
+    let reply = |response| ProcessingResponse { response: Some(response), ..ProcessingResponse::default() };
     match decision {
         Decision::Nothing => Vec::new(),
         Decision::Refuse(code) => {
@@ -144,19 +143,16 @@ fn responses(decision: &Decision, body: Bytes) -> Vec<ProcessingResponse> {
         }
         Decision::Pick(addresses) => {
             let header = |key: &str, value: &str| HeaderValueOption {
-                header: Some(HeaderValue {
-                    key: key.into(),
-                    raw_value: value.into(),
-                    ..HeaderValue::default()
-                }),
+                header: Some(HeaderValue::new(key, value.as_bytes())),
+                append: None,
             };
             let set_headers =
                 vec![header("x-gateway-destination-endpoint", addresses), header("x-picked", "yes")];
             let header_mutation = Some(HeaderMutation { set_headers, remove_headers: vec!["x-gone".into()] });
-            let headers = CommonResponse { header_mutation, body_mutation: None };
+            let headers = CommonResponse { header_mutation, ..CommonResponse::default() };
             let streamed = StreamedBody { body, end_of_stream: true };
             let body_mutation = Some(BodyMutation { mutation: Some(Mutation::Streamed(streamed)) });
-            let body = CommonResponse { header_mutation: None, body_mutation };
+            let body = CommonResponse { body_mutation, ..CommonResponse::default() };
             vec![
                 reply(Said::RequestHeaders(PhaseResponse { response: Some(headers) })),
                 reply(Said::RequestBody(PhaseResponse { response: Some(body) })),

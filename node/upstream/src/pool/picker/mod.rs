@@ -10,7 +10,6 @@
 //! A *pool* is a backend that consists of several model servers, and an *endpoint* is the address of one of them.
 
 mod dial;
-mod messages;
 mod response;
 
 use std::collections::BTreeMap;
@@ -29,11 +28,12 @@ use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 
-use dial::PickerConnector;
-use messages::{
-    FULL_DUPLEX_STREAMED, HeaderValue as ProtoHeader, HttpBody, HttpHeaders, Kind, ListValue, Metadata,
-    PROCESS, ProcessingRequest, ProcessingResponse, ProtocolConfiguration, Request, Struct, Value,
+use crate::ext_proc::messages::body_mode::{FULL_DUPLEX_STREAMED, NONE};
+use crate::ext_proc::messages::{
+    HttpBody, HttpHeaders, Kind, ListValue, Metadata, PROCESS, ProcessingRequest, ProcessingResponse,
+    ProtocolConfiguration, Request, Struct, Value,
 };
+use dial::PickerConnector;
 use response::PickerResponse;
 
 pub(crate) use response::PickError;
@@ -163,8 +163,8 @@ impl PickRequest<'_> {
     fn messages(&self) -> Vec<ProcessingRequest> {
         let pseudo = [(":method", self.method.as_str()), (":path", self.path)];
         let headers = headers(&pseudo, self.headers);
-        // The mode 0 is `NONE`: the picker does not get the response's body.
-        let mode = ProtocolConfiguration { request_body_mode: FULL_DUPLEX_STREAMED, response_body_mode: 0 };
+        let mode =
+            ProtocolConfiguration { request_body_mode: FULL_DUPLEX_STREAMED, response_body_mode: NONE };
         let subset = self.subset.as_ref().map(|all| {
             let values = all.iter().map(|address| address.as_str().into()).collect();
             metadata(SUBSET, Value { kind: Some(Kind::List(ListValue { values })) })
@@ -224,16 +224,7 @@ fn metadata(MetadataField { namespace, name }: MetadataField, value: Value) -> M
     Metadata { filter_metadata: BTreeMap::from([(namespace.to_owned(), Struct::with_field(name, value))]) }
 }
 
-/// Converts HTTP/2 pseudo-headers, such as `:path`, and ordinary headers into the protocol's message.
+/// Converts the headers, except for the model server's credentials, which the picker must not see.
 fn headers(pseudo: &[(&str, &str)], headers: &HeaderMap) -> HttpHeaders {
-    let to_proto = |key: &str, value: &[u8]| ProtoHeader {
-        key: key.to_owned(),
-        value: String::new(),
-        raw_value: value.to_vec(),
-    };
-    let pseudo = pseudo.iter().map(|(key, value)| to_proto(key, value.as_bytes()));
-    // Do not disclose the model server's credentials to the picker.
-    let headers = headers.iter().filter(|(_, value)| !value.is_sensitive());
-    let all = pseudo.chain(headers.map(|(key, value)| to_proto(key.as_str(), value.as_bytes())));
-    HttpHeaders { headers: Some(messages::HeaderMap { headers: all.collect() }), end_of_stream: false }
+    HttpHeaders::new(pseudo, headers.iter().filter(|(_, value)| !value.is_sensitive()))
 }

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 
 use super::DESTINATION;
-use super::messages::{
+use crate::ext_proc::messages::{
     BodyMutation, CommonResponse, HeaderMutation, ImmediateResponse, Mutation, PhaseResponse,
     ProcessingResponse, Response, StreamedBody,
 };
@@ -71,7 +71,7 @@ impl PickerResponse {
 
     /// Adds one message from the picker. An immediate response, with which it rejects the request, is an error.
     pub(super) fn apply(&mut self, message: ProcessingResponse) -> Result<(), PickError> {
-        let ProcessingResponse { response, dynamic_metadata } = message;
+        let ProcessingResponse { response, dynamic_metadata, mode_override: _ } = message;
         // The destination in the metadata is a fallback. One in a header replaces it.
         if let Some(listed) = dynamic_metadata.as_ref().and_then(|all| all.nested_str(NAMESPACE, DESTINATION))
         {
@@ -84,27 +84,25 @@ impl PickerResponse {
                 Ok(())
             }
             Some(Response::RequestBody(PhaseResponse { response })) => {
-                let CommonResponse { header_mutation, body_mutation } = response.unwrap_or_default();
+                let CommonResponse { header_mutation, body_mutation, .. } = response.unwrap_or_default();
                 self.apply_headers(header_mutation.unwrap_or_default());
                 self.apply_body(body_mutation)
             }
             Some(Response::Immediate(immediate)) => Err(rejection(immediate)),
-            // A timeout extension, or a message about trailers, which are never sent.
-            None => Ok(()),
+            // A timeout extension, or a message about a part that has not been sent.
+            Some(Response::ResponseHeaders(_) | Response::ResponseBody(_)) | None => Ok(()),
         }
     }
 
     /// Collects the header changes, except for invalid and protected headers. Also reads the destination from them.
     fn apply_headers(&mut self, HeaderMutation { set_headers, remove_headers }: HeaderMutation) {
         for header in set_headers.into_iter().filter_map(|item| item.header) {
-            // The protocol has two fields for a header's value, and a picker sets one of them.
-            let value =
-                if header.raw_value.is_empty() { header.value.into_bytes() } else { header.raw_value };
+            let value = header.bytes();
             if header.key.eq_ignore_ascii_case(DESTINATION) {
-                self.destination = Some(String::from_utf8_lossy(&value).into_owned());
+                self.destination = Some(String::from_utf8_lossy(value).into_owned());
             }
             let name = HeaderName::from_bytes(header.key.as_bytes());
-            if let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(&value))
+            if let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value))
                 && !PROTECTED_HEADERS.contains(&name)
             {
                 self.set.push((name, value));
@@ -119,7 +117,7 @@ impl PickerResponse {
         let (chunk, is_last) = match mutation.and_then(|mutation| mutation.mutation) {
             Some(Mutation::Streamed(StreamedBody { body, end_of_stream })) => (body, end_of_stream),
             Some(Mutation::Body(body)) => (body, true),
-            None => {
+            Some(Mutation::Clear(_)) | None => {
                 self.is_done_with_body = true;
                 return Ok(());
             }
@@ -138,7 +136,7 @@ impl PickerResponse {
 }
 
 /// Converts an immediate response into an error. It is a refusal only if it has a 4xx or 5xx status.
-fn rejection(ImmediateResponse { status, body, details: _ }: ImmediateResponse) -> PickError {
+fn rejection(ImmediateResponse { status, body, .. }: ImmediateResponse) -> PickError {
     let code = status.map_or(0, |status| status.code);
     match u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok()) {
         Some(status) if status.is_client_error() || status.is_server_error() => {
@@ -150,10 +148,10 @@ fn rejection(ImmediateResponse { status, body, details: _ }: ImmediateResponse) 
 
 #[cfg(test)]
 mod tests {
-    use super::super::messages::{
+    use super::*;
+    use crate::ext_proc::messages::{
         HeaderValue as ProtoHeader, HeaderValueOption, HttpStatus, Kind, Struct, Value,
     };
-    use super::*;
 
     fn headers(set: &[(&str, &str)], metadata: Option<&str>) -> ProcessingResponse {
         let option = |(key, value): &(&str, &str)| HeaderValueOption {
@@ -162,12 +160,13 @@ mod tests {
                 raw_value: value.as_bytes().into(),
                 ..ProtoHeader::default()
             }),
+            append: None,
         };
         let header_mutation = Some(HeaderMutation {
             set_headers: set.iter().map(option).collect(),
             ..HeaderMutation::default()
         });
-        let response = Some(CommonResponse { header_mutation, body_mutation: None });
+        let response = Some(CommonResponse { header_mutation, ..CommonResponse::default() });
         let within = |named: &str| {
             let inner = Struct::with_field(DESTINATION, named.into());
             Struct::with_field(NAMESPACE, Value { kind: Some(Kind::Struct(inner)) })
@@ -175,23 +174,25 @@ mod tests {
         ProcessingResponse {
             response: Some(Response::RequestHeaders(PhaseResponse { response })),
             dynamic_metadata: metadata.map(within),
+            mode_override: None,
         }
     }
 
     fn body(text: &str, end_of_stream: bool) -> ProcessingResponse {
         let streamed = StreamedBody { body: Bytes::copy_from_slice(text.as_bytes()), end_of_stream };
         let body_mutation = Some(BodyMutation { mutation: Some(Mutation::Streamed(streamed)) });
-        let response = Some(CommonResponse { header_mutation: None, body_mutation });
+        let response = Some(CommonResponse { body_mutation, ..CommonResponse::default() });
         ProcessingResponse {
             response: Some(Response::RequestBody(PhaseResponse { response })),
-            dynamic_metadata: None,
+            ..ProcessingResponse::default()
         }
     }
 
     fn refused(code: i32) -> ProcessingResponse {
         let status = Some(HttpStatus { code });
-        let refused = ImmediateResponse { status, body: Bytes::from_static(b"no"), details: String::new() };
-        ProcessingResponse { response: Some(Response::Immediate(refused)), dynamic_metadata: None }
+        let refused =
+            ImmediateResponse { status, body: Bytes::from_static(b"no"), ..ImmediateResponse::default() };
+        ProcessingResponse { response: Some(Response::Immediate(refused)), ..ProcessingResponse::default() }
     }
 
     /// Returns the picked addresses and the body, or the error.
