@@ -70,5 +70,6 @@ pub use snapshot::{
     Tags, Team, TeamTable, TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict,
     certificate_names, is_pool, key_identity,
 };
+pub use snapshot::{BodyMode, DirectionMode, ProcessingMode, Processor, ProcessorPolicy, ProcessorTable};
 pub use tls_provider::tls_provider;
 pub use variable_names::is_unexpanded_variable;

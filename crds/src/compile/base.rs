@@ -24,7 +24,7 @@ use super::served_names::KnownNames;
 use super::traffic_policies::TrafficPolicies;
 use super::{
     attach, backends, bill_mappings, billing_accounts, client_traffic, egress, gateways, http_routes,
-    mcp_routes, quota, roles, rules, security, tenants,
+    mcp_routes, processors, quota, roles, rules, security, tenants,
 };
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -141,7 +141,8 @@ fn compile_routing(
     with_consumers: HashSet<String>,
     problems: &mut Vec<Problem>,
 ) -> Snapshot {
-    // These two steps change the index: they disable the targets of policies that cannot be enforced.
+    // These three steps change the index: they disable the targets of policies that cannot be enforced.
+    let processor_policies = processors::compile(index, problems);
     let access_policies = security::compile(index, problems);
     let client_policies = client_traffic::compile(index, problems);
     let index = &*index;
@@ -186,8 +187,8 @@ fn compile_routing(
     let table = table.build();
     let (http, http_backends) = http.finish();
     let backends = usable.values().map(|usable| Arc::clone(&usable.backend));
-    let backends: Vec<_> =
-        backends.chain(http_backends).chain(security::ext_auth::backends(table.rules())).collect();
+    let services = security::ext_auth::backends(table.rules()).chain(processor_policies.backends());
+    let backends: Vec<_> = backends.chain(http_backends).chain(services).collect();
     let tenants = tenants::table(index, with_consumers, &gateways, &access_policies.issuers);
 
     // The platform's Gateways come first, so the number of their listeners is the index of the first tenant listener.
@@ -205,6 +206,7 @@ fn compile_routing(
     }
 
     Snapshot {
+        processors: processor_policies.table(&listeners, table.rules(), &backends).into(),
         listener_table: ListenerTable::new(&listeners, first_tenant).into(),
         listeners: listeners.into(),
         backends: backends.into(),

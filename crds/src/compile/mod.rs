@@ -48,6 +48,7 @@ mod objects;
 mod oidc;
 mod openai;
 mod pools;
+mod processors;
 mod quota;
 mod roles;
 mod rules;

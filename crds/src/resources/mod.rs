@@ -146,6 +146,9 @@ pub use crd::crd_yaml;
 pub(crate) use definition::{Definition, metadata_schema};
 pub(crate) use endpoint_slice::SERVICE_LABEL;
 pub(crate) use ext_auth::{ContextExtension, ExtAuthService, ExtAuthSpec};
+pub(crate) use extension_policy::{
+    DirectionSpec, GENERATED_POLICY_PREFIX, ProcessingModeSpec, ProcessorSpec,
+};
 pub(crate) use gateway::{FromNamespaces, GatewayListener, ListenerTls, TlsMode};
 pub(crate) use gateway_config::{ExtProc, ForwardProxy};
 pub(crate) use guardrail::{

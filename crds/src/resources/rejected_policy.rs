@@ -2,9 +2,11 @@
 //!
 //! An invalid BackendSecurityPolicy or BackendTLSPolicy must not result in a backend that is called without a
 //! credential or in plaintext. Its targets are therefore extracted, as far as possible, and disabled. The same applies
-//! to a SecurityPolicy, and to a ClientTrafficPolicy that identifies clients.
+//! to a SecurityPolicy, an EnvoyExtensionPolicy, and to a ClientTrafficPolicy that identifies clients.
 
 use serde_json::Value;
+
+use super::GENERATED_POLICY_PREFIX;
 
 /// A policy that failed validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +34,7 @@ impl RejectedPolicy {
             "BackendSecurityPolicy" => Protection::Credential,
             "BackendTLSPolicy" => Protection::Tls,
             "SecurityPolicy" => Protection::Access,
+            "EnvoyExtensionPolicy" if !Self::is_generated(object) => Protection::Access,
             "ClientTrafficPolicy" if Self::identifies_clients(&object["spec"]) => Protection::Access,
             _ => return None,
         };
@@ -45,6 +48,10 @@ impl RejectedPolicy {
             .map(|target| (text(target, "kind"), text(target, "name")))
             .collect();
         Some(Self { kind, targets })
+    }
+
+    fn is_generated(object: &Value) -> bool {
+        object["metadata"]["name"].as_str().is_some_and(|name| name.starts_with(GENERATED_POLICY_PREFIX))
     }
 
     /// Whether a ClientTrafficPolicy validates client certificates or detects client addresses. Without its

@@ -28,6 +28,7 @@ mod objects;
 mod policy;
 mod policy_names;
 mod probes;
+mod processors;
 mod provider_account;
 mod quota;
 mod references;
@@ -80,6 +81,7 @@ pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use policy::{Caller, Destination, Policy};
 pub use probes::Probe;
+pub use processors::{BodyMode, DirectionMode, ProcessingMode, Processor, ProcessorPolicy, ProcessorTable};
 pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
     BudgetRequest, BudgetTable, Capacity, Claim, CompiledBudget, FoundPrice, ModelFacts, ModelUse,
@@ -128,6 +130,8 @@ pub struct Snapshot {
     pub routes: Arc<RouteTable>,
     /// The rules of HTTPRoutes and MCPRoutes.
     pub http: Arc<HttpTable>,
+    /// The external processors of rules and listeners.
+    pub processors: Arc<ProcessorTable>,
     /// The consumers, indexed by credential.
     pub consumers: ConsumerTable,
     /// The Teams, including invalid ones.

@@ -68,7 +68,8 @@ pub(super) async fn explain(AdminRequest { admin, body, .. }: AdminRequest) -> J
     });
     explanation.backends = backends(gateway, &config, &sample, &run);
     if let Some(refusal) = run.refusal() {
-        explanation.refused = Some(describe(refusal));
+        let note = processor_note(&run).filter(|_| matches!(refusal, Refusal::UnknownModel { .. }));
+        explanation.refused = Some(describe(refusal) + &note.map_or_default(|note| format!("; but {note}")));
         explanation.status = Some(refusal.status().as_u16());
         explanation.reason = Some(refusal.name().to_owned());
     }
@@ -128,12 +129,19 @@ fn at_most_one<T>(mut found: impl Iterator<Item = T>, what: &'static str) -> Res
 fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRoute {
     let checks_more =
         rule.access.as_ref().is_some_and(|access| access.jwt.is_some() || access.external.is_some());
+    let caller_note = (checks_more && named.is_some()).then(|| NAMED_CALLER_NOTE.to_owned());
     MatchedRoute {
         route: rule.route.to_string(),
         gateway: rule.gateway.to_string(),
         tags: rule.tags.to_json(&run.headers),
-        note: (checks_more && named.is_some()).then(|| NAMED_CALLER_NOTE.to_owned()),
+        note: caller_note.into_iter().chain(processor_note(run)).reduce(|all, next| all + "; " + &next),
     }
+}
+
+/// Tells the operator that a real request could end otherwise, if it has external processors.
+fn processor_note(run: &DryRun) -> Option<String> {
+    let policy = &run.processors.as_ref()?.name;
+    Some(format!("EnvoyExtensionPolicy {policy} may change or answer the request, and was not asked"))
 }
 
 /// The client's error message, preceded by the cause where an operator may know more than the client.

@@ -63,8 +63,10 @@ pub async fn serve(
         caller: caller.clone(),
         head: head.without_body(),
     });
-    match batch {
+    let processors = authorized.processor_steps(context);
+    let response = match batch {
         Some(messages) => Box::pin(Batch::new(mcp, messages)?.serve(authorized, context)).await,
         None => mcp.serve_message(message, authorized, context).await,
-    }
+    };
+    Ok(processors.apply(response).await?.into_inner())
 }

@@ -36,6 +36,9 @@ impl ErrorFormat {
         let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
 
+        if let Some(response) = refusal.immediate_response() {
+            return response.clone();
+        }
         if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
             // The external authorization service has written the response.
             let mut response = Response::new(body);

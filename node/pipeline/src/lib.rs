@@ -1,8 +1,11 @@
 //! The request pipeline. A protocol turns its wire format into [`call::Call`]s, and the [`driver`] runs the steps:
 //!
 //! ```text
-//! accept → authenticate → ext_auth → authorize → route → guard → cache → admit → queue → translate → send ⇄ relay → settle
-//! body     key or JWT     extAuth    limitedTo   rule    content repeats budgets waiting dialect     backend        ledger
+//! accept → authenticate → ext_auth → ext_proc → authorize → route → guard → cache
+//! body     key or JWT     extAuth    extProc    limitedTo   rule    content repeats
+//!
+//!        → admit → queue → translate → send ⇄ relay → settle
+//!          budgets waiting dialect     backend        ledger
 //! ```
 //!
 //! | Module | Contents |

@@ -36,6 +36,7 @@ pub(super) const CAPACITY_WAITING: &str = "tollgate.capacity.waiting";
 const GUARDRAIL_RESULTS: &str = "tollgate.guardrail.results";
 const CACHE_REQUESTS: &str = "tollgate.cache.requests";
 const CACHE_SAVED: &str = "tollgate.cache.saved_nano_usd";
+pub const PROCESSOR_FAILURES: &str = "tollgate.processor.failures";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
 pub const CLIENT_CONNECTIONS: &str = "tollgate.client.connections";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
@@ -248,6 +249,7 @@ impl Metrics {
             (GUARDRAIL_RESULTS, "Requests and responses that a Guardrail's rule has read, by result."),
             (CACHE_REQUESTS, "Requests that a ResponseCache covers, by result."),
             (CACHE_SAVED, "What the responses from the cache would have cost, in billionths of a US dollar."),
+            (PROCESSOR_FAILURES, "Requests for which an external processor has failed, by processor."),
             (IN_FLIGHT, "Requests in flight."),
             (CLIENT_CONNECTIONS, "Open client connections."),
             (CONFIG_PROBLEMS, "Errors in the current configuration."),

@@ -28,6 +28,7 @@ mod envoy;
 mod every_route;
 mod everyday;
 mod ext_auth;
+mod ext_proc;
 mod failed_fallbacks;
 mod failed_generations;
 mod fast_providers;

@@ -183,9 +183,8 @@ async fn routes_that_require_an_unsupported_extension_are_not_served() {
         + &route("plain", "", &rule("gpt", "{name: openai}", ""))
         + &route("guarded", "", &rule("checked", "{name: openai}", ""))
             .replace("{name: guarded}", "{name: guarded, labels: {guard: \"yes\"}}");
-    let extension = |name: &str, target: &str| {
-        policy("EnvoyExtensionPolicy", name, target, "  extProc: [{backendRefs: [{name: guard}]}]\n")
-    };
+    let extension =
+        |name: &str, target: &str| policy("EnvoyExtensionPolicy", name, target, "  wasm: [{name: guard}]\n");
     let gateway = Gateway::start(&open).await;
     for (name, target, checked, why) in [
         ("a", "HTTPRoute guarded", 404, "by name"),
@@ -197,7 +196,7 @@ async fn routes_that_require_an_unsupported_extension_are_not_served() {
         let is_reported = !name.starts_with("ai-");
         until(why, async || {
             let problems = gateway.admin_json("/v1/status").await["config"]["problems"].to_string();
-            let is_in_force = problems.contains("no extensions") == is_reported;
+            let is_in_force = problems.contains("wasm is not supported") == is_reported;
             (is_in_force && gateway.send(&TestRequest::chat("checked")).await.status == checked).then_some(())
         })
         .await;

@@ -133,7 +133,7 @@ fn http_protocol(service: &ExtAuthService) -> Result<ExtAuthProtocol, FieldError
 }
 
 /// Resolves a reference to the service into a backend with this `name`. An error describes what was expected.
-fn backend(
+pub(in crate::compile) fn backend(
     index: &Index<'_>,
     upstreams: &UpstreamResolver<'_, '_>,
     loaded: &Loaded,

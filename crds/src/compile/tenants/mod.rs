@@ -10,6 +10,7 @@
 //! | BillMapping | is refused | `bill_mappings` |
 //! | Capacity | covers only the tenant's backends | `quota::capacities` |
 //! | ContentLog | is rejected | `content::content_logs` |
+//! | EnvoyExtensionPolicy | sends other callers only to the tenant's routes | `processors` |
 //! | Guardrail | covers only the tenant's Consumers and routes | `content::guardrails` |
 //! | ResponseCache | covers only the tenant's Consumers and routes | `content::response_caches` |
 //! | PriceList | prices only the tenant's backends | `quota::prices` |

@@ -70,6 +70,17 @@ impl Caller {
         }
     }
 
+    /// Takes the end user of `earlier`, which is the same client before its call was rewritten.
+    pub(crate) fn keep_end_user(&mut self, earlier: &Self) {
+        self.end_user.clone_from(&earlier.end_user);
+        if let (Consumer::Authenticated(own), Some(earlier)) =
+            (&mut self.consumer, earlier.consumer.authenticated())
+            && own.end_user != earlier.end_user
+        {
+            Arc::make_mut(own).end_user.clone_from(&earlier.end_user);
+        }
+    }
+
     /// The ID under which backend health tracking knows this consumer.
     pub(crate) fn id(&self) -> CallerId {
         self.consumer.authenticated().map_or(CallerId::ANY, |consumer| CallerId::of(&consumer.full_name))

@@ -46,6 +46,8 @@ pub enum Kind {
 /// The steps that some kinds of call skip. Routing, external authorization and the memory limit apply to all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
+    /// The call passes its external processors. It is refused if they cannot get its kind.
+    Processors,
     /// The model is checked against `limitedTo`.
     ModelLimit,
     /// The IDs of stored objects are checked and replaced.
@@ -99,6 +101,22 @@ impl Kind {
         }
     }
 
+    /// If external processors cannot get this kind of call, its name for the client's error. They can get only one
+    /// HTTP request whose body they may replace.
+    pub(crate) const fn unprocessable(self) -> Option<&'static str> {
+        match self {
+            Self::Model(_)
+            | Self::CacheHit
+            | Self::Http
+            | Self::McpMessage
+            | Self::ToolCall
+            | Self::Lookup => None,
+            Self::BatchLine(_) | Self::NewBatch => Some("batches"),
+            Self::Realtime => Some("Realtime sessions"),
+            Self::ObjectWrite | Self::ObjectRead | Self::UploadPart => Some("files and other stored objects"),
+        }
+    }
+
     /// Whether this kind of call goes through `step`.
     pub(crate) const fn passes(self, step: Step) -> bool {
         self.exemption(step).is_none()
@@ -110,6 +128,12 @@ impl Kind {
     const fn exemption(self, step: Step) -> Option<&'static str> {
         use Kind::{BatchLine, CacheHit, Http, Lookup, McpMessage, Model, NewBatch, ObjectRead, ObjectWrite, Realtime, ToolCall, UploadPart};
         Some(match step {
+            Step::Processors => match self {
+                Model(_) | CacheHit | BatchLine(_) | Realtime | Http | McpMessage | ObjectWrite | ObjectRead | NewBatch
+                | UploadPart => return None,
+                ToolCall => "it has passed them as an MCP message",
+                Lookup => "it reaches no backend",
+            },
             Step::ModelLimit => match self {
                 Model(_) | CacheHit | BatchLine(_) | Realtime | Http => return None,
                 McpMessage | ToolCall => "each tool is checked under its own name, once its server is known",

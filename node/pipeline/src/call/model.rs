@@ -41,6 +41,11 @@ impl Call {
         Ok(self)
     }
 
+    /// Starts again with the model that an external processor has chosen. It may be an alias.
+    pub(crate) fn choose_model(&mut self, name: &str) -> Result<(), Refusal> {
+        self.set_model(Model { name: SmolStr::new(name), alias: None })
+    }
+
     /// If the call's model is one of the consumer's aliases, replaces it with the real model. Returns whether it did.
     pub(crate) fn resolve_alias(&mut self, consumer: &Consumer) -> Result<bool, Refusal> {
         let Some(target) = self.alias_target(consumer) else { return Ok(false) };

@@ -10,14 +10,14 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tollgate_api::endpoint::Dialect;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{Candidate, Rule};
+use tollgate_crds::{Candidate, ProcessorPolicy, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::context::RequestContext;
 
 use super::identify::{self, Identified};
 use super::named::{self, Named};
 use super::sample::Sample;
-use super::{Authorized, token_count};
+use super::{Authorized, processors, token_count};
 use crate::call::headers;
 use crate::call::plan::Routed;
 use crate::call::{Call, Ingress};
@@ -31,6 +31,8 @@ use crate::steps::route;
 #[derive(Default)]
 pub struct DryRun {
     pub rule: Option<Arc<Rule>>,
+    /// The policy whose external processors would get the request. A dry run does not call them.
+    pub processors: Option<Arc<ProcessorPolicy>>,
     /// The model, after the caller's aliases.
     pub model: String,
     /// The consumer, and the name of its key.
@@ -123,6 +125,10 @@ impl DryRun {
         self.session.clone_from(&caller.session);
         self.headers.clone_from(&call.headers);
         call.model.name().clone_into(&mut self.model);
+        self.processors = ingress.processor_policy(call.kind, self.rule.as_deref());
+        if let Some(policy) = &self.processors {
+            processors::allowed_processors(policy, caller)?;
+        }
 
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;

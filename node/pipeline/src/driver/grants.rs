@@ -118,6 +118,7 @@ impl Ingress<'_> {
             verdicts.reduce(Result::or).unwrap_or(Ok(()))?;
         }
         granted.retain(|rule| authorize::may_use(&self.config.snapshot, &caller, rule, &call));
+        self.remove_processed_rules(call.kind, &mut granted)?;
         let Some(rule) = granted.first().cloned() else { return Ok(None) };
         let plan = Plan::new(Arc::clone(self.config), rule, caller);
         let state = State { granted, ..State::new(self.gateway, call, plan) };
@@ -197,6 +198,7 @@ fn may_be_shown(refusal: &Refusal) -> bool {
         refusal,
         Refusal::ExternalAuthFailed { .. }
             | Refusal::ExternalAuthDenied { .. }
+            | Refusal::Processor(_)
             | Refusal::JwksUnavailable { .. }
             | Refusal::Forbidden { scope: Forbidden::Backend, .. }
             | Refusal::TooLarge { .. }

@@ -265,7 +265,7 @@ impl State {
     }
 
     /// The guard for the response, or `None` if no rule reads responses.
-    fn response_guard(&self, context: &mut RequestContext) -> Option<ResponseGuard> {
+    pub(super) fn response_guard(&self, context: &mut RequestContext) -> Option<ResponseGuard> {
         let guard = self.guard().filter(|guard| guard.reads(Phase::Response))?;
         Some(ResponseGuard::new(
             Arc::clone(guard),
@@ -327,11 +327,12 @@ impl Admitted {
         Ok(Checked::new(response))
     }
 
-    /// The Guardrails that the call's response has to pass, and the recorder that writes it to a ContentLog.
+    /// The Guardrails and processors that the call's response has to pass, and its recorder for a ContentLog.
     pub fn response_steps(&self, context: &mut RequestContext) -> ResponseSteps {
         let state = &self.state;
+        let processors = state.take_processors(context);
         if state.guard().is_none() && !state.has_content_logs() {
-            return ResponseSteps::default();
+            return ResponseSteps { processors, ..ResponseSteps::default() };
         }
         let is_download = state.is_download();
         // A batch's responses arrive as a download. That request has no prompt, so it has no recorder yet.
@@ -342,7 +343,7 @@ impl Admitted {
         let recorder = download_recorder.as_ref().or(state.recorder.as_ref());
         let recorder = recorder.map(|recorder| Box::new(recorder.response(state.guard().cloned())));
 
-        ResponseSteps { guard: state.response_guard(context), recorder }
+        ResponseSteps { guard: state.response_guard(context), recorder, processors }
     }
 
     /// The names of the call's Guardrails, as a query parameter for the ID of a resumable upload. The upload's parts

@@ -29,6 +29,7 @@ mod kept;
 mod model_call;
 mod model_request;
 mod named;
+mod processors;
 mod proxy;
 mod realtime;
 mod receipt;
@@ -102,6 +103,7 @@ struct State {
     recorder: Option<Arc<Recorder>>,
     /// The body before Guardrails changed it. It is kept only for the key of the response cache.
     unmasked_body: Option<Bytes>,
+    processors: processors::Waiting,
 }
 
 impl Ingress<'_> {
@@ -115,13 +117,17 @@ impl Ingress<'_> {
         Ok(())
     }
 
-    /// Authenticates the client, asks the external authorization service, checks the client's permissions, and routes
-    /// the call. A model call or batch line also passes its Guardrails and ContentLogs here. Any other call passes its
-    /// Guardrails in [`Authorized::admit`].
+    /// Authenticates the client, asks the external authorization service and the external processors, checks the
+    /// client's permissions, and routes the call. A model call or batch line also passes its Guardrails and ContentLogs
+    /// here. Any other call passes its Guardrails in [`Authorized::admit`].
     pub async fn authorize(self, call: Call, context: &mut RequestContext) -> Result<Authorized, Refusal> {
         let mut call = call.read_model()?;
-        let identified = identify::caller(self, &mut call, context).await?;
-        let mut authorized = self.plan(identified, call, context).await?;
+        let mut authorized = if self.config.snapshot.processors.is_empty() {
+            let identified = identify::caller(self, &mut call, context).await?;
+            self.plan(identified, call, context).await?
+        } else {
+            Box::pin(self.plan_processed(call, context)).await?
+        };
         let state = &mut *authorized.0;
         if (state.needs_guard() || state.has_content_logs())
             && matches!(state.call.kind, Kind::Model(_) | Kind::BatchLine(_))
@@ -209,8 +215,17 @@ impl Authorized {
     /// A copy without the body, for one of several messages or turns.
     #[must_use]
     pub fn fork(&self) -> Self {
-        let State { gateway, call, plan, http, granted, guarding: _, recorder: _, unmasked_body: _ } =
-            &*self.0;
+        let State {
+            gateway,
+            call,
+            plan,
+            http,
+            granted,
+            guarding: _,
+            recorder: _,
+            unmasked_body: _,
+            processors: _,
+        } = &*self.0;
         let call = Call { peek: call.peek.clone(), ..call.of_same_model() };
         Self(Box::new(State {
             gateway: Arc::clone(gateway),
@@ -221,6 +236,7 @@ impl Authorized {
             guarding: Guarding::Unselected,
             recorder: None,
             unmasked_body: None,
+            processors: processors::Waiting::default(),
         }))
     }
 
@@ -319,6 +335,7 @@ impl State {
             guarding: Guarding::Unselected,
             recorder: None,
             unmasked_body: None,
+            processors: processors::Waiting::default(),
         }
     }
 

@@ -48,6 +48,7 @@ impl Ingress<'_> {
             |candidate: &Candidate| cipher.backend(&candidate.backend.name) == origin.account.backend;
         let mut rules = rules_with(self, &call.host, is_upload_backend);
         remove_other_tenants(self, call, Some(origin.account.backend), &mut rules).await;
+        self.remove_processed_rules(Kind::UploadPart, &mut rules)?;
         let rule = rules.into_iter().next().ok_or_else(unknown_upload)?;
 
         network::check_certificate(self, call)?;

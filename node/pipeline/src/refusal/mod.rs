@@ -8,6 +8,7 @@ pub mod budget;
 pub(crate) mod budget_state;
 pub mod capacity;
 pub mod guardrail;
+pub mod processor;
 mod record;
 
 use std::time::Duration;
@@ -111,6 +112,8 @@ pub enum Refusal {
     ExternalAuthDenied { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
     #[error("the authorization service failed")]
     ExternalAuthFailed { status: StatusCode },
+    #[error("{0}")]
+    Processor(Box<processor::ProcessorRefusal>),
     #[error("missing token; send a JWT in the Authorization (Bearer) header")]
     NoToken,
     #[error("invalid token: {reason}")]
@@ -228,6 +231,9 @@ impl Refusal {
     /// Builds the error response in the client's dialect, with the headers that control SDK retries.
     pub fn into_response(self, dialect: Dialect, context: &mut RequestContext) -> Response<Bytes> {
         self.record(context);
+        if let Some(response) = self.immediate_response() {
+            return response.clone();
+        }
         let (.., retry) = self.status_kind_and_retry();
 
         // A budget's refusal also reports the budget's state, and when a retry could succeed.
@@ -314,6 +320,7 @@ impl Refusal {
             Self::Denied { .. } => "denied",
             Self::ExternalAuthDenied { .. } => "ext_auth_denied",
             Self::ExternalAuthFailed { .. } => "ext_auth_failed",
+            Self::Processor(refusal) => refusal.name(),
             Self::NoToken => "no_token",
             Self::BadToken { .. } => "bad_token",
             Self::BadCertificate { .. } => "bad_certificate",
@@ -418,6 +425,7 @@ impl Refusal {
             Self::ExternalAuthDenied { status, .. } | Self::ExternalAuthFailed { status } => {
                 (*status, Kind::Permission, ByStatus)
             }
+            Self::Processor(refusal) => refusal.status_kind_and_retry(),
             Self::McpChallenge { status, .. } => (*status, Kind::Upstream, Never),
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
             Self::Full(_)

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::{base_manifest, route, started};
+use crate::ext_proc::server::{self, Processor};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::openai;
@@ -163,6 +164,46 @@ async fn a_tenant_affects_only_itself() {
     let forged = tokens::token(&pair, "1", &json!({"iss": ISSUER, "sub": "alice", "exp": 4_000_000_000_u64}));
     assert_eq!(lab.status("sim", &forged).await, 401, "a tenant's issuer cannot authenticate alice");
     assert_edits_take_nothing_from_newer_objects(&lab, &mock_provider).await;
+}
+
+#[tokio::test]
+async fn a_tenants_processor_keeps_other_callers_on_the_tenants_routes() {
+    let Some(kubernetes) = started().await else { return };
+    let kinds = [
+        ("SecurityPolicy", "securitypolicies"),
+        ("EnvoyExtensionPolicy", "envoyextensionpolicies"),
+        ("Backend", "backends"),
+    ];
+    for (kind, plural) in kinds {
+        kubernetes
+            .apply(&SECURITY_POLICY_CRD.replace("SecurityPolicy", kind).replace("securitypolicies", plural));
+    }
+    kubernetes.wait_for_crds().await;
+    kubernetes.kubectl(&["create", "namespace", "apps"], "");
+    let mock_provider = MockProvider::start(&[]).await;
+    let picker = Processor::start(|message| Some(server::set_fields(message, &[("model", "sim")]))).await;
+    let kubeconfig = kubernetes.kubeconfig();
+    let arguments = &["--kubernetes", "--platform-namespaces", "default"];
+    let settings = Settings { arguments, variables: &[("KUBECONFIG", &kubeconfig)], ..Settings::default() };
+    let lab = Fixture { gateway: Gateway::with(settings).await, kubernetes };
+    let shared = base_manifest(&mock_provider)
+        .replace("port: 1975", "port: 1975, allowedRoutes: {namespaces: {from: All}}");
+    lab.apply("default", &(shared + &consumer("alice", "sk-alice", ""))).await;
+
+    let policy = server::policy("pick", "kind: HTTPRoute, name: theirs", picker.address, server::REQUESTS);
+    let tenant = [
+        openai("provider", &mock_provider.address()),
+        route("theirs", ("tollgate, namespace: default", "theirs", "provider")),
+        consumer("bob", "sk-bob", ""),
+        policy.replace("---\n", "---\napiVersion: gateway.envoyproxy.io/v1alpha1\n"),
+    ];
+    lab.apply("apps", &tenant.concat()).await;
+    until("the tenant's own consumer to reach the platform's model", async || {
+        let is_served = lab.status("theirs", "sk-bob").await == 200;
+        (is_served && mock_provider.request_count("sim").await > 0).then_some(())
+    })
+    .await;
+    assert_eq!((lab.status("theirs", "sk-alice").await, lab.status("sim", "sk-alice").await), (500, 200));
 }
 
 async fn assert_edits_take_nothing_from_newer_objects(lab: &Fixture, mock_provider: &MockProvider) {

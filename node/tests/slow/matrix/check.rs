@@ -8,14 +8,14 @@ use super::caller::{Caller, TESTED_KEY};
 use super::entry::Entry;
 use super::policy::{Policy, SESSION_HEADER};
 use super::requests::Content;
-use super::table::{Expectation, expectation};
+use super::table::{Expectation, expectation, is_unprocessable};
 use super::way::Way;
 use crate::every_route::socket::Refused;
 use crate::every_route::upstream::{BATCH_LINES, EXPENSIVE, HOLD, Upstream};
 use crate::every_route::{post, signed};
 use crate::request_log::read_content;
 
-/// The authorization service and the Guardrail deny what contains this word.
+/// The authorization service, the processor and the Guardrail deny what contains this word.
 pub(super) const DENIED: &str = "CONFIDENTIAL";
 /// Within `--max-body`, but more than [`fill_memory`] leaves free.
 const LARGE_BYTES: usize = 2 << 20;
@@ -47,7 +47,10 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
             caller.wait_for_end().await;
             verify(expected, &[401, 403], caller.call(&plain).await);
         }
-        Policy::ExtAuth => {
+        Policy::Processor if is_unprocessable(caller.entry) => {
+            verify(expected, &[403], caller.call(&plain).await);
+        }
+        Policy::ExtAuth | Policy::Processor => {
             served(caller.call(&plain).await);
             verify(expected, &[403], caller.call(&Content::new(DENIED)).await);
         }

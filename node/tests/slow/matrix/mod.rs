@@ -24,9 +24,11 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::price_list;
 use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::{Gateway, TestRequest, WAIT_TIMEOUT, until};
+use tollgate_upstream::ext_proc::messages::{self, ProcessingResponse};
 
 use crate::every_route::upstream::Upstream;
 use crate::every_route::{consumer, resource, routes, signed};
+use crate::ext_proc::server::{self, Processor};
 use caller::{Caller, TESTED_KEY};
 use entry::Entry;
 use policy::{NOTE_HEADER, Policy, Scope};
@@ -64,7 +66,10 @@ async fn run_columns(policies: Vec<Policy>, scope: Scope) {
 async fn column(policy: Policy, scope: Scope) -> Vec<String> {
     let upstream = Upstream::start().await;
     let service = Mock::start(authorize).await;
-    let routes = routes(&upstream) + &way::fallback_route() + &price_list("all", PRICES);
+    let checker = Processor::start(|message| Some(process(message))).await;
+    let service_address = if policy == Policy::Processor { checker.address } else { service.address };
+    let (_picker, picked_route) = way::picked_route().await;
+    let routes = routes(&upstream) + &way::fallback_route() + &picked_route + &price_list("all", PRICES);
     let manifest = routes.clone() + &consumers("", "sk");
     let arguments = policy.arguments();
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
@@ -82,7 +87,7 @@ async fn column(policy: Policy, scope: Scope) -> Vec<String> {
     column.run(async |caller| check::before(caller, policy).await).await;
     let key_prefix = if policy == Policy::Revocation { "replaced" } else { "sk" };
     let consumers = consumers(policy.consumer_fields(scope), key_prefix);
-    reload(&gateway, &(policy.add_to(&routes, scope, service.address) + &consumers)).await;
+    reload(&gateway, &(policy.add_to(&routes, scope, service_address) + &consumers)).await;
     let _running = if policy == Policy::Memory {
         check::fill_memory(&gateway, &upstream, LATECOMER).await
     } else if policy == Policy::Capacity {
@@ -183,4 +188,9 @@ fn authorize(request: &Request<Bytes>) -> Script {
         .iter()
         .any(|text| memchr::memmem::find(text, check::DENIED.as_bytes()).is_some());
     Script::json(if is_denied { 403 } else { 200 }, "{}")
+}
+
+fn process(message: &messages::Request) -> ProcessingResponse {
+    let is_denied = server::text(message).contains(check::DENIED);
+    if is_denied { server::respond(403, &serde_json::json!({})) } else { server::pass(message) }
 }

@@ -7,6 +7,7 @@ use super::check::DENIED;
 use super::way::REACHED_MODELS;
 use crate::every_route::upstream::BATCH_LINES;
 use crate::every_route::{backend, resource};
+use crate::ext_proc::server;
 use crate::request_log::content_reader;
 
 /// A rule that the gateway promises to apply to every call.
@@ -23,6 +24,8 @@ pub(super) enum Policy {
     AddressLimit,
     /// `extAuth` with `bodyToExtAuth`
     ExtAuth,
+    /// An external processor of the Gateway, which reads requests and the headers of responses.
+    Processor,
     RequestBudget,
     /// A request budget whose window is shorter than an hour.
     RateLimit,
@@ -67,6 +70,7 @@ pub(super) const SESSION_HEADER: &str = "agent-session-id";
 impl Policy {
     pub(super) fn all() -> Vec<Self> {
         let steps = [
+            Step::Processors,
             Step::ModelLimit,
             Step::ObjectIds,
             Step::Slot,
@@ -104,6 +108,7 @@ impl Policy {
 
     fn of_step(step: Step) -> Vec<Self> {
         match step {
+            Step::Processors => vec![Self::Processor],
             Step::ModelLimit => vec![Self::ModelLimit],
             // These have no column: `objects` and `isolation` test the owners of IDs, and `--max-running`.
             Step::ObjectIds | Step::Slot => Vec::new(),
@@ -161,6 +166,7 @@ impl Policy {
             | Self::BackendLimit
             | Self::AddressLimit
             | Self::ExtAuth
+            | Self::Processor
             | Self::Concurrency
             | Self::Memory
             | Self::Ledger
@@ -186,6 +192,7 @@ impl Policy {
             Self::EndUserBudget => "trustedForEndUsers: true",
             Self::Revocation
             | Self::ExtAuth
+            | Self::Processor
             | Self::RequestBudget
             | Self::RateLimit
             | Self::TokenBudget
@@ -204,7 +211,7 @@ impl Policy {
         }
     }
 
-    /// Adds its resources to `routes`. `service` is the address of the authorization service.
+    /// Adds its resources to `routes`. `service` is the address of the authorization service or the processor.
     pub(super) fn add_to(self, routes: &str, scope: Scope, service: std::net::SocketAddr) -> String {
         let selection = match scope {
             Scope::AllCalls => String::new(),
@@ -248,6 +255,10 @@ impl Policy {
             Self::ContentLog => routes.to_owned() + &policy("ContentLog", "all", "") + &content_reader(""),
             Self::Cache => routes.to_owned() + &policy("ResponseCache", "all", ""),
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
+            Self::Processor => {
+                let mode = "processingMode: {request: {body: Buffered}, response: {}}";
+                routes.to_owned() + &server::policy("check", "kind: Gateway, name: tollgate", service, mode)
+            }
             Self::Revocation
             | Self::ModelLimit
             | Self::RouteLimit

@@ -28,6 +28,7 @@ pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
         Policy::ModelLimit => model_limit(entry),
         Policy::RouteLimit | Policy::BackendLimit => route_limit(entry),
         Policy::ExtAuth => ext_auth(entry),
+        Policy::Processor => processor(entry),
         Policy::RequestBudget | Policy::TokenBudget | Policy::CostBudget | Policy::SessionBudget => {
             budget(entry)
         }
@@ -90,6 +91,30 @@ fn ext_auth(entry: Entry) -> Expectation {
         | ObjectRead(_) | HttpRequest | HttpStream | TunnelHandshake | McpMessage | McpStream | ToolCall | McpBatch
         | ModelList | KeyInfo | DryRun => Applies,
         TunnelBytes => Exempt("the gateway does not know the tunnel's protocol"),
+    }
+}
+
+#[rustfmt::skip]
+fn processor(entry: Entry) -> Expectation {
+    match entry {
+        Model(_) | Cloud(_) | ResponsesTurn | WarmUp | RealtimeHandshake | RealtimeResponse | RealtimeAudio
+        | RealtimeEvent | BatchCreation | BatchLine(_) | Upload | UploadPart | ObjectWrite(_) | ObjectRead(_)
+        | HttpRequest | HttpStream | TunnelHandshake | TunnelBytes | McpMessage | McpStream | ToolCall
+        | McpBatch => Applies,
+        ResponsesHandshake => Exempt("each turn passes the processors of its own model"),
+        ModelList | KeyInfo => Exempt("it reaches no backend"),
+        DryRun => Exempt("it names the processor, and does not call it"),
+    }
+}
+
+/// Whether a processor cannot get the call, which is therefore refused whatever it contains.
+#[rustfmt::skip]
+pub(super) const fn is_unprocessable(entry: Entry) -> bool {
+    match entry {
+        RealtimeHandshake | RealtimeResponse | RealtimeAudio | RealtimeEvent | BatchCreation | BatchLine(_) | Upload
+        | UploadPart | ObjectWrite(_) | ObjectRead(_) | TunnelHandshake | TunnelBytes => true,
+        Model(_) | Cloud(_) | ResponsesHandshake | ResponsesTurn | WarmUp | HttpRequest | HttpStream | McpMessage
+        | McpStream | ToolCall | McpBatch | ModelList | KeyInfo | DryRun => false,
     }
 }
 

@@ -9,6 +9,7 @@ use super::entry::{Batch, Entry};
 use super::requests::{Call, Content};
 use crate::every_route::socket::RESPONSES;
 use crate::every_route::{post, resource, signed};
+use crate::ext_proc::server::{Processor, REQUESTS, policy, set_fields};
 
 /// Every way leads to a model that matches this pattern. Its request has another name in `model`, if it can.
 pub(super) const REACHED_MODELS: &str = "*-test";
@@ -38,10 +39,12 @@ pub(super) enum Way {
     ListedFallback,
     /// The model of the image generation tool.
     ImageTool,
+    /// An external processor that chooses the model.
+    Processor,
 }
 
 impl Way {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Alias,
         Self::Continuation,
         Self::ItemReference,
@@ -52,6 +55,7 @@ impl Way {
         Self::Advisor,
         Self::ListedFallback,
         Self::ImageTool,
+        Self::Processor,
     ];
 
     /// The cache stores no response of a fallback, or of a request that has the provider call further models.
@@ -61,7 +65,7 @@ impl Way {
 
     pub(super) const fn entry(self) -> Entry {
         match self {
-            Self::Alias | Self::Fallback => Entry::Model(Endpoint::ChatCompletions),
+            Self::Alias | Self::Fallback | Self::Processor => Entry::Model(Endpoint::ChatCompletions),
             Self::Continuation | Self::ItemReference | Self::Compaction | Self::ImageTool => {
                 Entry::Model(Endpoint::Responses)
             }
@@ -90,7 +94,8 @@ impl Way {
             | Self::Fallback
             | Self::Advisor
             | Self::ListedFallback
-            | Self::ImageTool => String::new(),
+            | Self::ImageTool
+            | Self::Processor => String::new(),
         }
     }
 
@@ -118,6 +123,7 @@ impl Way {
                 return Call::Event { path: RESPONSES, event, until: "response.completed" };
             }
             Self::Fallback => chat("fallback-test"),
+            Self::Processor => chat("picked-main"),
             Self::Advisor => {
                 let advisor = json!({"type": "advisor_20260301", "name": "advisor", "model": "claude-test"});
                 message().with("tools", json!([advisor]))
@@ -139,6 +145,15 @@ pub(super) fn fallback_route() -> String {
         "parentRefs: [{{name: tollgate}}], rules: [{{models: [fallback-test], backendRefs: {backends}}}]"
     );
     resource("AIServiceBackend", "down", &down) + &resource("AIGatewayRoute", "with-fallback", &rules)
+}
+
+/// The processor and the route of [`Way::Processor`]. The route's own backend is that of [`fallback_route`].
+pub(super) async fn picked_route() -> (Processor, String) {
+    let picker = Processor::start(|message| Some(set_fields(message, &[("model", "gpt-test")]))).await;
+    let rules =
+        "parentRefs: [{name: tollgate}], rules: [{models: [picked-main], backendRefs: [{name: down}]}]";
+    let policy = policy("pick", "kind: HTTPRoute, name: picked", picker.address, REQUESTS);
+    (picker, resource("AIGatewayRoute", "picked", rules) + &policy)
 }
 
 fn aliased_batch(content: &Content) -> TestRequest {

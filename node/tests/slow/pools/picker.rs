@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
@@ -11,7 +11,6 @@ use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
-use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -20,6 +19,8 @@ use tollgate_upstream::ext_proc::messages::{
     ImmediateResponse, Mutation, PROCESS, PhaseResponse, ProcessingRequest, ProcessingResponse,
     Request as Told, Response as Said, StreamedBody,
 };
+
+use crate::ext_proc::server::{framed, next_message};
 
 /// How the picker responds.
 #[derive(Clone, Debug)]
@@ -95,7 +96,7 @@ async fn process(
         let mut full_body = BytesMut::new();
         while let Some(Ok(frame)) = body.frame().await {
             read.extend_from_slice(&frame.into_data().unwrap_or_default());
-            while let Some(message) = message(&mut read) {
+            while let Some(message) = next_message(&mut read) {
                 received.lock().push(message.clone());
                 let Some(Told::RequestBody(chunk)) = message.request else { continue };
                 full_body.extend_from_slice(&chunk.body);
@@ -113,24 +114,6 @@ async fn process(
     });
     let response = Response::builder().header("content-type", "application/grpc");
     Ok(response.body(StreamBody::new(Box::pin(frames) as _)).unwrap())
-}
-
-/// Decodes the next complete gRPC message: a zero byte, the length and the payload.
-fn message(read: &mut BytesMut) -> Option<ProcessingRequest> {
-    let length = u32::from_be_bytes(read.get(1..5)?.try_into().unwrap()) as usize;
-    if read.len() < 5 + length {
-        return None;
-    }
-    read.advance(5);
-    Some(ProcessingRequest::decode(read.split_to(length)).unwrap())
-}
-
-fn framed(reply: &ProcessingResponse) -> Frame<Bytes> {
-    let mut bytes = BytesMut::new();
-    bytes.put_u8(0);
-    bytes.put_u32(u32::try_from(reply.encoded_len()).unwrap());
-    reply.encode(&mut bytes).unwrap();
-    Frame::data(bytes.freeze())
 }
 
 fn responses(decision: &Decision, body: Bytes) -> Vec<ProcessingResponse> {

@@ -20,6 +20,8 @@ struct Path<'a> {
     candidate: usize,
     /// The model that the backend is asked for.
     real_model: String,
+    /// The EnvoyExtensionPolicies that the rule has on any of its listeners, by kind and name.
+    extension_policies: Vec<String>,
 }
 
 /// The paths of the old configuration.
@@ -72,7 +74,7 @@ pub(super) fn find(edits: &Edits, Snapshots { old, new }: Snapshots<'_>, finding
         }
         for origin in origins.related.iter().chain(&origins.of_backend) {
             for resource in
-                origin.security_policies().iter().filter(|one| !path.security_policies().contains(one))
+                origin.route_policies().filter(|one| !path.route_policies().any(|own| own == *one))
             {
                 findings.add(resource, path.describe());
             }
@@ -117,11 +119,28 @@ fn paths<'a>(snapshot: &Snapshot, probes: &'a HashSet<Probe>) -> Vec<Path<'a>> {
         for rule in snapshot.rules_for(probe) {
             for (index, candidate) in rule.candidates.iter().enumerate().filter(|(_, one)| one.weight > 0) {
                 let real_model = candidate.real_model(probe.model());
-                paths.push(Path { probe, rule: Arc::clone(&rule), candidate: index, real_model });
+                let extension_policies = extension_policies(snapshot, &rule);
+                paths.push(Path {
+                    probe,
+                    rule: Arc::clone(&rule),
+                    candidate: index,
+                    real_model,
+                    extension_policies,
+                });
             }
         }
     }
     paths
+}
+
+fn extension_policies(snapshot: &Snapshot, rule: &Rule) -> Vec<String> {
+    if snapshot.processors.is_empty() {
+        return Vec::new();
+    }
+    let listeners =
+        snapshot.listeners.iter().enumerate().filter(|(_, listener)| listener.gateway == rule.gateway);
+    let policies = listeners.filter_map(|(id, _)| snapshot.processors.find(Some(id), Some(rule)));
+    policies.map(|policy| format!("EnvoyExtensionPolicy {}", policy.name)).collect()
 }
 
 /// Finds the budgets with a bucket for each model name, in which a new name for a real model starts afresh.
@@ -252,8 +271,9 @@ impl Path<'_> {
         Destination { model: self.probe.model(), rule: &self.rule, candidate: self.candidate() }
     }
 
-    fn security_policies(&self) -> &[String] {
-        self.rule.access.as_ref().map_or(&[], |access| &access.resources)
+    /// The kinds and names of the policies that target the rule, its route or its Gateway.
+    fn route_policies(&self) -> impl Iterator<Item = &String> {
+        self.rule.access.iter().flat_map(|access| &access.resources).chain(&self.extension_policies)
     }
 
     /// Such as `the model fast (gpt-5 at default/openai)`.

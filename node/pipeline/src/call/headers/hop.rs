@@ -40,6 +40,11 @@ pub fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &He
     headers.iter().filter(move |(name, _)| !is_hop_by_hop(name))
 }
 
+/// Whether a header is hop-by-hop in every message.
+pub(crate) fn is_standard(name: &HeaderName) -> bool {
+    HOP_BY_HOP.contains(name)
+}
+
 /// Returns the upstream's response headers that the client may see.
 pub fn client_visible(upstream: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
     end_to_end(upstream).filter(|(name, _)| !HIDDEN_FROM_CLIENT.contains(name))

@@ -12,6 +12,7 @@ pub mod filter;
 pub(crate) mod forwarding;
 pub(crate) mod guarded;
 mod keep_alive;
+pub(crate) mod processed;
 mod proxy_buffering;
 pub(crate) mod respond;
 pub(crate) mod steps;

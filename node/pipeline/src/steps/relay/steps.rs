@@ -1,5 +1,5 @@
 //! The steps that a response passes on its way to the client. First its Guardrails check it, and may mask or block
-//! content. Then its ContentLogs record it.
+//! content. Then its ContentLogs record it, and its external processors may change it.
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Response;
@@ -8,6 +8,7 @@ use tollgate_logs::content::Extent;
 
 use super::ResponseBody;
 use super::guarded::ResponseGuard;
+use super::processed::ResponseProcessors;
 use crate::call::checked::Checked;
 use crate::refusal::Refusal;
 use crate::steps::content::ResponseRecorder;
@@ -18,6 +19,7 @@ use crate::steps::guardrails;
 pub struct ResponseSteps {
     pub(crate) guard: Option<ResponseGuard>,
     pub(crate) recorder: Option<Box<ResponseRecorder>>,
+    pub(crate) processors: Option<Box<ResponseProcessors>>,
 }
 
 impl ResponseSteps {
@@ -27,7 +29,10 @@ impl ResponseSteps {
         response: Result<Response<ResponseBody>, Refusal>,
     ) -> Result<Checked<Response<ResponseBody>>, Refusal> {
         let response = ResponseGuard::apply(self.guard, response).await;
-        Self::record(self.recorder, response).map(Checked::new)
+        let Some(processors) = self.processors else {
+            return Self::record(self.recorder, response).map(Checked::new);
+        };
+        Box::pin(processors.apply(Self::record(self.recorder, response))).await.map(Checked::new)
     }
 
     fn record(
