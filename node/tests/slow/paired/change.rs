@@ -6,6 +6,8 @@ use super::traffic::Team;
 
 /// How long `Change::StalledDisks` lasts.
 pub(super) const STALL: Duration = Duration::from_secs(10);
+/// How long a node waits for the processor of `Change::SlowProcessor`.
+pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// What an election may add to a team's mean wait.
 const ELECTION: Duration = Duration::from_secs(2);
 /// How long a request waits for the node that stores its cached response.
@@ -39,6 +41,8 @@ pub(super) enum Change {
     MergedMcpPolicy,
     /// A Consumer has `$SEARCH_KEY` as its key, which lacks the braces of a variable.
     UnbracedVariable,
+    /// The rule of `Batch` has an external processor that never replies, and fails open.
+    SlowProcessor,
     /// A fourth node serves traffic.
     AnotherNode,
     /// A further node serves traffic from behind a slow link.
@@ -81,7 +85,7 @@ pub(super) struct Harm {
 
 impl Change {
     pub(super) const PROVIDER_FAULTS: [Self; 2] = [Self::ServerErrors, Self::Passing429s];
-    pub(super) const FEATURES: [Self; 11] = [
+    pub(super) const FEATURES: [Self; 12] = [
         Self::DeadFallback,
         Self::UnfitFallback,
         Self::Capacity,
@@ -93,6 +97,7 @@ impl Change {
         Self::AnotherNode,
         Self::FarNode,
         Self::Cache,
+        Self::SlowProcessor,
     ];
     pub(super) const EVENTS: [Self; 8] = [
         Self::UnbracedVariable,
@@ -110,6 +115,7 @@ impl Change {
         let none = Harm::default();
         match self {
             Self::Passing429s if team == Team::Batch => Harm { responses: 2, ..none },
+            Self::SlowProcessor if team == Team::Batch => Harm { wait: MESSAGE_TIMEOUT, ..none },
             Self::LostMachine => Harm { budget_ppm: 500, ..none },
             Self::LostLeader => Harm { budget_ppm: 500, wait: ELECTION, ..none },
             Self::HungCacheNode if matches!(team, Team::Search | Team::Writers) => {
@@ -129,6 +135,7 @@ impl Change {
             | Self::ForeignPages
             | Self::MergedMcpPolicy
             | Self::UnbracedVariable
+            | Self::SlowProcessor
             | Self::AnotherNode
             | Self::FarNode
             | Self::Restart

@@ -2,10 +2,11 @@
 
 use tollgate_harness::manifest::{GATEWAY, anthropic, backend, openai};
 
-use super::change::Change;
+use super::change::{Change, MESSAGE_TIMEOUT};
 use super::provider::Provider;
 use super::traffic::Team;
 use crate::every_route::{self, resource};
+use crate::ext_proc::server::{self, REQUESTS};
 
 /// Each team's budget for a month.
 pub(super) const MONTHLY_USD: u64 = 1_000;
@@ -45,6 +46,11 @@ pub(super) fn file(provider: &Provider, changes: &[Change]) -> String {
             text += &resource("ResponseCache", team, &format!("match: {{team: {team}}}"));
         }
     }
+    if changes.contains(&Change::SlowProcessor) {
+        let target = "kind: HTTPRoute, name: models, sectionName: bulk";
+        let settings = format!("{REQUESTS}, failOpen: true, messageTimeout: {MESSAGE_TIMEOUT:?}");
+        text += &server::policy("slow", target, provider.processor.address, &settings);
+    }
     if changes.contains(&Change::PhoneGuardrail) {
         text += &resource("Guardrail", "phones", "rules: [{name: phones, detect: [phone], action: Mask}]");
     }
@@ -83,7 +89,7 @@ fn models(provider: &Provider, changes: &[Change]) -> String {
         "parentRefs: [{{name: tollgate}}], rules: [\
          {{models: [assistant], backendRefs: [{{name: openai, model: gpt-5}}{dead}]}}, \
          {{models: [scorer], backendRefs: [{{name: openai, model: gpt-4.1-mini}}{unfit}]}}, \
-         {{models: [bulk], backendRefs: [{{name: bulk, model: gpt-4.1-nano}}]}}, \
+         {{name: bulk, models: [bulk], backendRefs: [{{name: bulk, model: gpt-4.1-nano}}]}}, \
          {{models: [gpt-4.1], backendRefs: [{{name: openai}}]}}, \
          {{models: [gemini-2.5-pro], backendRefs: [{{name: gemini}}]}}]"
     );

@@ -126,6 +126,11 @@ async fn a_capacity_with_room_and_passing_429s() {
 }
 
 #[tokio::test]
+async fn a_slow_processor() {
+    row(&[], Change::SlowProcessor).await;
+}
+
+#[tokio::test]
 async fn a_guardrail_that_finds_nothing() {
     row(&[], Change::PhoneGuardrail).await;
 }

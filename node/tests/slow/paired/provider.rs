@@ -11,6 +11,7 @@ use tollgate_harness::mock::{Mock, Script, Step};
 
 use super::change::Change;
 use super::traffic::Team;
+use crate::ext_proc::server::Processor;
 
 const INPUT_TOKENS: u64 = 20;
 /// Streams have 100 tokens a second.
@@ -35,6 +36,8 @@ pub(super) struct Provider {
     pub(super) down: Mock,
     /// External authorization, which denies `/tools`.
     pub(super) authorization: Mock,
+    /// An external processor that never replies.
+    pub(super) processor: Processor,
     bill: Arc<Mutex<Bill>>,
 }
 
@@ -54,6 +57,7 @@ impl Provider {
             chat: chat.await,
             down: Mock::start(|_| error(503, "The service is unavailable.")).await,
             authorization: authorization.await,
+            processor: Processor::start(|_| None).await,
             bill,
         }
     }

@@ -115,6 +115,8 @@ impl Run {
         self.wait_for_key(Team::Newcomers).await;
         results.extend(self.play_phase(calls, Phase::After).await);
         self.deployment.remove_lost().await;
+        let was_processed = !self.provider.processor.take_received().is_empty();
+        assert_eq!(was_processed, self.changes.contains(&Change::SlowProcessor), "calls at the processor");
 
         for result in &mut results {
             result.billed_tokens = self.provider.work(result.call.team, result.call.number).billed_tokens;
