@@ -16,6 +16,16 @@ const CONSUMER: &str =
 
 #[test]
 fn every_difference_from_envoy_ai_gateway_is_on_the_migration_page() {
+    compare("envoy/compare.py");
+}
+
+#[test]
+fn a_processor_sees_and_causes_the_same_as_behind_envoy() {
+    compare("envoy/compare_processor.py");
+}
+
+/// Runs a script that starts the real programs in a network namespace.
+fn compare(name: &str) {
     if !Command::new("unshare").args(["-rn", "true"]).status().is_ok_and(|status| status.success()) {
         return skip("cannot create a network namespace", "Linux with user namespaces");
     }
@@ -25,7 +35,7 @@ fn every_difference_from_envoy_ai_gateway_is_on_the_migration_page() {
     };
     let binary = tollgate_harness::binary();
     let environment = &[("TEST_BINARY", binary.to_str().unwrap())];
-    let script = Script { name: "envoy/compare.py", environment, timeout: Duration::from_mins(5) };
+    let script = Script { name, environment, timeout: Duration::from_mins(5) };
     venv.run(&script).unwrap_or_else(|output| panic!("{output}"));
 }
 
