@@ -141,7 +141,7 @@ fn attach<'a, Spec: Attachable>(
 ) -> Vec<AttachedParent<'a>> {
     // A route is never served without its SecurityPolicy, which may target it under any of these kinds.
     if index.has_unenforceable_policy(&["HTTPRoute", "AIGatewayRoute", loaded.kind], &loaded.name) {
-        let expected = "a valid SecurityPolicy (the route is not served until its policy is fixed)";
+        let expected = "a valid SecurityPolicy or EnvoyExtensionPolicy (the route is not served until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
         return Vec::new();
     }

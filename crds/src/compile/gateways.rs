@@ -182,7 +182,7 @@ fn compile_gateway(
     let loaded = gateway.loaded;
     report_unsupported(index, gateway, problems);
     if index.has_unenforceable_policy(&["Gateway"], &loaded.name) {
-        let expected = "a valid SecurityPolicy or ClientTrafficPolicy (the Gateway is not opened until its policy is fixed)";
+        let expected = "a valid SecurityPolicy, ClientTrafficPolicy or EnvoyExtensionPolicy (the Gateway is not opened until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
         return None;
     }

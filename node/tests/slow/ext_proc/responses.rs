@@ -1,6 +1,7 @@
 //! A processor's own responses, and what it sees of a backend's.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::json;
 use tokio::sync::SetOnce;
@@ -9,7 +10,7 @@ use tollgate_harness::mock::{Mock, Script, Step};
 use tollgate_harness::{Gateway, TestRequest, WAIT_TIMEOUT};
 use tollgate_upstream::ext_proc::messages::{ModeOverride, ProcessingResponse, Request, body_mode};
 
-use super::server::{Processor, REQUESTS, change, pass, policy, respond, text};
+use super::server::{Processor, REQUESTS, change, pass, policy, respond, set_fields, text};
 use super::{ON_AUTO, ON_GATEWAY, Site, chat, route};
 use crate::every_route::upstream::Upstream;
 use crate::every_route::{post, resource, routes};
@@ -152,4 +153,29 @@ async fn mcp_messages_and_their_responses_pass() {
         gateway.send(&request.header("accept", "application/json, text/event-stream")).await.expect(200);
     assert!(response.text().contains("\"id\":\"new\""), "{}", response.text());
     assert_eq!(response.header("x-edited"), Some("yes"));
+}
+
+#[tokio::test]
+async fn the_response_cache_is_between_a_processor_and_the_backend() {
+    let requests = AtomicUsize::new(0);
+    let processor = Processor::start(move |message| match message {
+        Request::RequestBody(_) => {
+            let is_third = requests.fetch_add(1, Ordering::SeqCst) == 2;
+            Some(set_fields(message, &[("model", if is_third { "large" } else { "small" })]))
+        }
+        Request::ResponseBody(_) => {
+            let number = requests.load(Ordering::SeqCst);
+            Some(change(message, &[], Some(format!("{number} {}", text(message)))))
+        }
+        Request::RequestHeaders(_) | Request::ResponseHeaders(_) => Some(pass(message)),
+    })
+    .await;
+    let modes = "processingMode: {request: {body: Buffered}, response: {body: Buffered}}";
+    let resources = policy("pick", ON_AUTO, processor.address, modes) + &resource("ResponseCache", "all", "");
+    let site = Site::start(&resources).await;
+    for (number, status) in [(1, "fwd=miss"), (2, "hit"), (3, "fwd=miss")] {
+        let response = site.send("ann", chat("auto", "Hi")).await.expect(200);
+        assert!(response.header("cache-status").unwrap().contains(status), "{response:?}");
+        assert!(response.text().starts_with(&format!("{number} {{")), "{response:?}");
+    }
 }
