@@ -34,6 +34,10 @@ pub(super) struct GroundTruth {
     pub(super) absentee: Option<Run>,
     /// For each acknowledged version of the cluster key, the operator who made it.
     pub(super) rotations: BTreeMap<u32, u8>,
+    /// The number of refresh tokens that an MCP server's provider has issued.
+    pub(super) issued_tokens: u64,
+    /// The refresh tokens that it has received.
+    pub(super) spent_tokens: BTreeSet<Vec<u8>>,
 }
 
 impl GroundTruth {

@@ -1,8 +1,8 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, is
 //! partitioned, and has firewalls. Spenders spend from budgets, editors edit resources, an archiver closes and expires
-//! ledger segments, rotators replace the cluster's keys, and an absentee expires and returns. The *nemesis* injects the
-//! faults, and the *observer* checks every entry that a node applies.
+//! ledger segments, rotators replace the cluster's keys, refreshers spend a user's OAuth tokens, and an absentee
+//! expires and returns. The *nemesis* injects the faults, and the *observer* checks every entry that a node applies.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -32,6 +32,7 @@ mod network;
 mod observer;
 mod operator;
 mod pings;
+mod refresher;
 mod rotator;
 mod runtime;
 mod spender;
@@ -111,6 +112,8 @@ pub struct RunStats {
     pub expired: u64,
     /// Removals of a node for its absence.
     pub absences: u64,
+    /// Refresh tokens that were spent.
+    pub refreshes: u64,
 }
 
 /// Runs a seed to completion or to the first violation. A panic counts as a violation.
@@ -145,7 +148,9 @@ async fn drive(world: &World) {
     let archiver = SimRuntime::spawn(archiver::run(world.clone()));
     let absentee = SimRuntime::spawn(absentee::run(world.clone()));
     let rotators = [1, 2].map(|operator| SimRuntime::spawn(rotator::run(world.clone(), operator)));
-    let clients: Vec<_> = spenders.chain(editors).chain(rotators).chain([archiver, absentee]).collect();
+    let refreshers = [(); 2].map(|()| SimRuntime::spawn(refresher::run(world.clone())));
+    let clients: Vec<_> =
+        spenders.chain(editors).chain(rotators).chain(refreshers).chain([archiver, absentee]).collect();
 
     // If the nemesis destroys a disk, it returns the task in which the operator replaces that node.
     let replacement = nemesis::run(world, LENGTH_MS).await;
@@ -181,6 +186,7 @@ impl RunStats {
             replaced,
             expired,
             absences,
+            refreshes,
         } = other;
         self.requests += requests;
         self.acknowledged += acknowledged;
@@ -194,5 +200,6 @@ impl RunStats {
         self.replaced += replaced;
         self.expired += expired;
         self.absences += absences;
+        self.refreshes += refreshes;
     }
 }

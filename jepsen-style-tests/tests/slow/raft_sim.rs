@@ -18,7 +18,15 @@ fn three_hundred_seeds_satisfy_every_property() {
     }
     assert_eq!(result.seeds, SEEDS);
     let stats = result.stats;
-    let frequent = [stats.requests, stats.edits, stats.reads, stats.unknown, stats.crashes, stats.partitions];
+    let frequent = [
+        stats.requests,
+        stats.edits,
+        stats.reads,
+        stats.unknown,
+        stats.crashes,
+        stats.partitions,
+        stats.refreshes,
+    ];
     assert!(frequent.iter().all(|count| *count > 2 * SEEDS), "too few events: {stats:?}");
     let rare = [stats.installed, stats.replaced, stats.expired, stats.absences];
     assert!(rare.iter().all(|count| *count > SEEDS / 4), "too few events: {stats:?}");

@@ -89,6 +89,8 @@ pub const HOMES: u32 = 10;
 pub const KEY_SETTINGS: u32 = 10;
 /// Ledger rows can have the savings of the response cache.
 pub const RESPONSE_CACHE: u32 = 10;
+/// Users' grants for MCP servers.
+pub const MCP_GRANTS: u32 = 10;
 
 /// Each old rule of the quota state, and the format that replaces it.
 const OLD_QUOTA_RULES: [(OldRule, u32); 10] = [

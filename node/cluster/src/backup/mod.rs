@@ -144,18 +144,19 @@ impl Backup {
         Ok(bytes)
     }
 
-    /// Re-encrypts the resources and the object key for another cluster and secret. A resource's ciphertext is bound to
-    /// its key, as in the configuration store.
+    /// Re-encrypts the resources, the MCP grants and the object key for another cluster and secret. The ciphertext of a
+    /// resource or a grant is bound to its key.
     fn reencrypt(&mut self, cluster: ClusterId, secret: ClusterSecret) -> Result<(), String> {
-        self.state.reencrypt(|key, Ciphertext(old)| {
-            let name = key.to_string();
+        let convert = |purpose, name: &str, Ciphertext(old): &Ciphertext| {
             let plain = self
                 .secret
-                .decrypt_named(self.cluster, Purpose::Resources, (old.as_slice(), name.as_str()))
+                .decrypt_named(self.cluster, purpose, (old.as_slice(), name))
                 .map_err(|error| format!("{name}: {error}"))?;
-            let new = secret.encrypt_named(cluster, Purpose::Resources, (plain.as_slice(), name.as_str()));
-            Ok(Ciphertext(new))
-        })?;
+            Ok(Ciphertext(secret.encrypt_named(cluster, purpose, (plain.as_slice(), name))))
+        };
+        self.state.reencrypt(|key, old| convert(Purpose::Resources, &key.to_string(), old))?;
+        self.state
+            .reencrypt_mcp_grants(|key, old| convert(Purpose::McpGrants, &key.associated_data(), old))?;
         let object_key = object_key(&self.state, self.cluster, &self.secret);
         self.state.set_object_key(Ciphertext(secret.encrypt(cluster, Purpose::Resources, &object_key)));
         self.cluster = cluster;

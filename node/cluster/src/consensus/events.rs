@@ -15,6 +15,8 @@ const MAX_NOTIFICATIONS: usize = 1_024;
 #[derive(Clone, Debug)]
 pub struct Events {
     changes: watch::Sender<Changes>,
+    /// Apart from `changes`, whose subscribers reload the configuration.
+    mcp_grants: watch::Sender<()>,
     notifications: broadcast::Sender<Arc<[LeaseNotification]>>,
 }
 
@@ -31,7 +33,11 @@ pub struct Changes {
 
 impl Default for Events {
     fn default() -> Self {
-        Self { changes: watch::Sender::default(), notifications: broadcast::Sender::new(MAX_NOTIFICATIONS) }
+        Self {
+            changes: watch::Sender::default(),
+            mcp_grants: watch::Sender::default(),
+            notifications: broadcast::Sender::new(MAX_NOTIFICATIONS),
+        }
     }
 }
 
@@ -39,6 +45,11 @@ impl Events {
     /// Subscribes to the change counters.
     pub fn changes(&self) -> watch::Receiver<Changes> {
         self.changes.subscribe()
+    }
+
+    /// Signals when a user connects to an MCP server, or is disconnected.
+    pub fn mcp_grants(&self) -> watch::Receiver<()> {
+        self.mcp_grants.subscribe()
     }
 
     /// Subscribes to lease notifications. Every node receives the notifications for all wallets.
@@ -52,16 +63,18 @@ impl Events {
             Event::Notifications(notifications) => {
                 let _no_subscribers = self.notifications.send(notifications.into());
             }
-            Event::Changed(part) => self.changes.send_modify(|changes| match part {
-                Section::Cluster => changes.cluster += 1,
-                Section::Nodes => changes.nodes += 1,
-                Section::Resources => changes.resources += 1,
-            }),
-            Event::Replaced => self.changes.send_modify(|changes| {
-                changes.cluster += 1;
-                changes.nodes += 1;
-                changes.resources += 1;
-            }),
+            Event::Changed(Section::Cluster) => self.changes.send_modify(|changes| changes.cluster += 1),
+            Event::Changed(Section::Nodes) => self.changes.send_modify(|changes| changes.nodes += 1),
+            Event::Changed(Section::Resources) => self.changes.send_modify(|changes| changes.resources += 1),
+            Event::Changed(Section::McpGrants) => self.mcp_grants.send_replace(()),
+            Event::Replaced => {
+                self.changes.send_modify(|changes| {
+                    changes.cluster += 1;
+                    changes.nodes += 1;
+                    changes.resources += 1;
+                });
+                self.mcp_grants.send_replace(());
+            }
         }
     }
 }

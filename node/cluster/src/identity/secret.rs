@@ -47,6 +47,8 @@ pub enum Purpose {
     Envelope,
     /// The files in the data directory that have keys. The secret is the wrapping key.
     Wrapping,
+    /// Users' OAuth tokens for MCP servers.
+    McpGrants,
 }
 
 /// The first byte of data encrypted with version 0. It is followed by a random nonce, the ciphertext and the tag.
@@ -194,6 +196,7 @@ impl Purpose {
             Self::EarlierVersions => "tollgate earlier versions v1",
             Self::Envelope => "tollgate envelope v1",
             Self::Wrapping => "tollgate wrapping v1",
+            Self::McpGrants => "tollgate mcp grants v1",
         }
     }
 }

@@ -21,6 +21,7 @@ use super::state_machine::StateMachine;
 use super::types::{Member, Types};
 use crate::clock::stamp;
 use crate::planted::{Planted, planted};
+use crate::state::mcp_grants::GrantChange;
 use crate::state::{Applied, Proposal};
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
@@ -393,6 +394,11 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
     match &mut proposal {
         Proposal::Quota { at, .. } => *at = stamp(),
         Proposal::Forget(removal) => removal.at = stamp(),
+        Proposal::McpGrant(_, change) => {
+            if let GrantChange::Claim { claim, .. } = &mut **change {
+                claim.at = stamp();
+            }
+        }
         Proposal::Bootstrap(_)
         | Proposal::Change(_)
         | Proposal::Register(_)

@@ -9,6 +9,7 @@ use super::cluster::Secrets;
 use super::file_versions::FileVersions;
 use super::history::AuditEntry;
 use super::keys::Keys;
+use super::mcp_grants::GrantKey;
 use super::nodes::{FIRST_NODE, Member, Nodes, Registration};
 use super::resources::ResourceKey;
 use super::{Refused, State};
@@ -29,6 +30,14 @@ impl State {
     ) -> Result<(), String> {
         self.resources.reencrypt(&convert)?;
         self.revisions.reencrypt(&convert)
+    }
+
+    /// Replaces the content of each MCP grant.
+    pub(crate) fn reencrypt_mcp_grants(
+        &mut self,
+        convert: impl Fn(&GrantKey, &Ciphertext) -> Result<Ciphertext, String>,
+    ) -> Result<(), String> {
+        self.mcp_grants.reencrypt(convert)
     }
 
     /// The encrypted object key, if it is inherited from another cluster.

@@ -8,6 +8,7 @@
 //!                         ├──▶ history     segments, audit log, warnings
 //!                         ├──▶ resources   configuration written by operators
 //!                         ├──▶ revisions   the latest changes to the resources
+//!                         ├──▶ mcp_grants  users' OAuth tokens for MCP servers
 //!                         └──▶ files       the versions of the nodes' configuration files
 //! ```
 //!
@@ -25,6 +26,7 @@ pub mod erasures;
 pub mod file_versions;
 pub mod history;
 pub mod keys;
+pub mod mcp_grants;
 pub mod nodes;
 pub mod presence;
 mod proposal;
@@ -44,6 +46,7 @@ use self::cluster::{Bootstrap, Cluster};
 use self::file_versions::FileVersions;
 use self::history::History;
 use self::keys::{KeyChange, Keys, NewAuthority, Rotation};
+use self::mcp_grants::McpGrants;
 use self::nodes::{NodeRemoval, Nodes, Registration};
 use self::resources::{Capacity, Resources};
 use self::revisions::{Limits, RecordedEdit, Revisions};
@@ -63,6 +66,7 @@ pub struct State {
     revisions: Revisions,
     file_versions: FileVersions,
     history: History,
+    mcp_grants: McpGrants,
     /// The encrypted key that protects the IDs which clients get for objects stored at providers, such as files. It is
     /// set only in a backup and in a restored cluster, so that those IDs stay valid.
     object_key: Option<ciphertext::Ciphertext>,
@@ -88,6 +92,8 @@ pub enum Section {
     Nodes,
     /// The configuration resources.
     Resources,
+    /// Which users are connected to which MCP servers. Refreshes do not count.
+    McpGrants,
 }
 
 /// The cluster uses a data format that this version does not support. The node must stop, because rejecting an entry
@@ -114,6 +120,7 @@ impl State {
             revisions: Revisions::default(),
             file_versions: FileVersions::default(),
             history: History::default(),
+            mcp_grants: McpGrants::default(),
             object_key: None,
         }
     }
@@ -151,6 +158,9 @@ impl State {
             }
             Proposal::Forget(removal) => return self.forget(*removal),
             Proposal::Keys(change) => return self.change_keys(index, change),
+            Proposal::McpGrant(key, change) => {
+                return Ok(Effect::new(Applied::Nothing, self.mcp_grants.apply(index, *key, change)?));
+            }
 
             // These change one part of the state, after which the quota state's settings are refreshed.
             Proposal::Bootstrap(bootstrap) => (self.bootstrap(index, bootstrap)?, Section::Cluster),
@@ -214,6 +224,7 @@ impl State {
                 require(formats::FILE_VERSIONS, "a data format with versions of files")
             }
             Proposal::Keys(_) => require(formats::KEY_ROTATION, "a data format with versions of keys"),
+            Proposal::McpGrant(..) => require(formats::MCP_GRANTS, "a data format with MCP grants"),
             Proposal::Bootstrap(_)
             | Proposal::Change(_)
             | Proposal::Register(_)
@@ -418,6 +429,11 @@ impl State {
     /// The latest changes to the resources.
     pub const fn revisions(&self) -> &Revisions {
         &self.revisions
+    }
+
+    /// Users' grants for MCP servers.
+    pub const fn mcp_grants(&self) -> &McpGrants {
+        &self.mcp_grants
     }
 
     /// The versions of the nodes' configuration files.

@@ -12,6 +12,7 @@ use super::cluster::{Bootstrap, Change};
 use super::file_versions::FilesLoaded;
 use super::history::{AuditEntry, Record};
 use super::keys::KeyChange;
+use super::mcp_grants::{GrantChange, GrantKey};
 use super::nodes::{NodeRemoval, NodeStart, Registration};
 use super::presence::PresenceChange;
 use super::refused::Refused;
@@ -52,6 +53,8 @@ pub enum Proposal {
     FilesLoaded(FilesLoaded),
     /// Records a node's keys, or rotates the cluster's. Since format 9.
     Keys(Box<KeyChange>),
+    /// Changes a user's grant for an MCP server. Since format 10.
+    McpGrant(GrantKey, Box<GrantChange>),
 }
 
 impl fmt::Display for Proposal {
@@ -67,6 +70,7 @@ impl fmt::Display for Proposal {
             Self::Forget(removal) => write!(f, "removal of node {}", removal.node),
             Self::Presence(_) => f.write_str("a change to the presence of nodes"),
             Self::Keys(_) => f.write_str("a change to the cluster's keys"),
+            Self::McpGrant(..) => f.write_str("a change to an MCP grant"),
             Self::Record(_) => f.write_str("a history record"),
             Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),
             Self::RecordedEdit(edit) => write!(f, "{} resource edits", edit.edits.len()),
@@ -78,7 +82,7 @@ impl fmt::Display for Proposal {
 /// The outcome of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {
-    /// There is no result: the entry was internal to Raft, a history record, or about presence, files or keys.
+    /// There is no result: the entry was internal to Raft, a history record, or about presence, files, keys or grants.
     Nothing,
     /// One outcome per command.
     Quota(Vec<Outcome>),

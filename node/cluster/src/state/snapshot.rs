@@ -16,6 +16,7 @@ use tollgate_ratelimit::wire::snapshot::{Chunk, Reader, SnapshotError, SnapshotE
 use super::cluster::{self, Cluster, FORMAT};
 use super::file_versions::FileVersions;
 use super::keys::Holder;
+use super::mcp_grants::{GrantKey, StoredGrant};
 use super::nodes::{Forgotten, Node};
 use super::presence::Presence;
 use super::resources::{Resource, ResourceKey};
@@ -39,6 +40,8 @@ const FILE_VERSIONS: u8 = 155;
 const KEY_HOLDERS: u8 = 160;
 const KEY_ROTATION: u8 = 161;
 const CA_LINEAGE: u8 = 162;
+/// Since data format 10, and omitted if it is empty.
+const MCP_GRANTS: u8 = 163;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
@@ -92,8 +95,18 @@ impl RestoreError {
 impl State {
     /// Writes the whole state. `position` is the caller's encoding of the log position.
     pub fn write<W: Write>(&self, position: Vec<u8>, output: W) -> Result<W, SnapshotError> {
-        let Self { cluster, keys, nodes, quota, resources, revisions, file_versions, history, object_key } =
-            self;
+        let Self {
+            cluster,
+            keys,
+            nodes,
+            quota,
+            resources,
+            revisions,
+            file_versions,
+            history,
+            mcp_grants,
+            object_key,
+        } = self;
         let mut out = Writer::begin(self.cluster_id(), output)?;
         let format = cluster.as_ref().map_or(FORMAT, |cluster| cluster.format);
         out.item(METADATA, &Metadata { format, position })?;
@@ -119,6 +132,7 @@ impl State {
         if let Some(lineage) = &keys.lineage {
             out.item(CA_LINEAGE, lineage)?;
         }
+        mcp_grants.all().try_for_each(|(key, grant)| out.item(MCP_GRANTS, &(key, grant.as_ref())))?;
         history.write(&mut out)?;
         if let Some(key) = object_key {
             out.item(OBJECT_KEY, key)?;
@@ -172,6 +186,11 @@ impl State {
             KEY_HOLDERS => self.keys.holders.extend(chunk.items::<(u64, Holder)>()?),
             KEY_ROTATION => self.keys.latest = chunk.items()?.pop(),
             CA_LINEAGE => self.keys.lineage = chunk.items()?.pop(),
+            MCP_GRANTS => {
+                for (key, grant) in chunk.items::<(GrantKey, StoredGrant)>()? {
+                    self.mcp_grants.insert(key, grant);
+                }
+            }
             OBJECT_KEY => self.object_key = chunk.items()?.pop(),
             _ => self.history.restore_chunk(chunk)?,
         }
