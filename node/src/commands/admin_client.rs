@@ -174,7 +174,7 @@ async fn exchange(
             SendOnceError::Handshake(cause) => {
                 format!("cannot reach {admin}: {cause}; if its admin port has no TLS, use http://")
             }
-            SendOnceError::NoResponse(cause) => {
+            SendOnceError::NotConnected(cause) | SendOnceError::NoResponse(cause) => {
                 format!("cannot reach {admin}: {cause}; is a node running there?")
             }
             SendOnceError::TooLarge(_) | SendOnceError::Incomplete(_) => format!("{admin}: {error}"),

@@ -5,6 +5,7 @@ mod failure;
 mod last_frames;
 mod liveness;
 mod proxy;
+mod public;
 mod race;
 mod stale;
 
@@ -34,6 +35,7 @@ pub use failure::ConnectFailure;
 use failure::Stage;
 use last_frames::LastFrames;
 pub use liveness::{configure_ack_timeout, watch_client};
+pub use public::is_public_address;
 use stale::StaleDetector;
 pub(crate) use stale::Unread;
 
@@ -50,6 +52,8 @@ pub struct TransportConfig {
     tls: Option<UpstreamTls>,
     /// Use only HTTP/2. The HTTP client must be built with `http2_only` to match.
     pub h2: bool,
+    /// Refuse a host that resolves to a private address. A proxy resolves names itself, so this does not apply to it.
+    is_public_only: bool,
 }
 
 impl TransportConfig {
@@ -66,12 +70,12 @@ impl TransportConfig {
     pub fn for_any_host(backend: &Backend) -> Self {
         let egress = backend.egress.clone();
         let tls = backend.tls.clone();
-        Self { unix: None, egress, tls, h2: backend.h2 }
+        Self { unix: None, egress, tls, h2: backend.h2, is_public_only: false }
     }
 
     /// The settings for a direct HTTP/2-only connection.
     pub fn h2(tls: Option<UpstreamTls>) -> Self {
-        Self { unix: None, egress: Egress::Direct, tls, h2: true }
+        Self { unix: None, egress: Egress::Direct, tls, h2: true, is_public_only: false }
     }
 
     /// The same settings without HTTP/2, for a protocol upgrade.
@@ -96,7 +100,13 @@ impl TransportConfig {
             skip_verify: false,
             offers_h2: false,
         });
-        Self { unix: None, egress, tls, h2: false }
+        Self { unix: None, egress, tls, h2: false, is_public_only: false }
+    }
+
+    /// The same settings for a host that an untrusted party has named.
+    #[must_use]
+    pub fn public_only(self) -> Self {
+        Self { is_public_only: true, ..self }
     }
 
     /// Sets the CAs that a TLS connection trusts.
@@ -129,6 +139,7 @@ struct Shared {
     /// `None` without TLS. The server name, if set, replaces the URI's host in SNI and certificate verification.
     tls: Option<(TlsConnector, Option<ServerName<'static>>)>,
     is_h2_only: bool,
+    is_public_only: bool,
 }
 
 impl Connector {
@@ -147,6 +158,7 @@ impl Connector {
             egress: transport.egress.clone(),
             tls,
             is_h2_only: transport.h2,
+            is_public_only: transport.is_public_only,
         };
         Ok(Self { shared: Arc::new(shared) })
     }
@@ -194,6 +206,10 @@ impl Shared {
             Box::new(Stage::Proxy.run(deadline, proxy::open_tunnel(selected, host, port)).await?)
         } else {
             let addresses = Stage::Dns.run(deadline, race::resolve((host, port))).await?;
+            // The addresses that are checked are the ones that are used, so a second DNS response cannot differ.
+            if self.is_public_only && !addresses.iter().all(|address| is_public_address(address.ip())) {
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it has a private address"));
+            }
             Box::new(Stage::Socket.run(deadline, race::connect(addresses)).await?)
         };
         let Some((connector, name)) = &self.tls else { return Ok(stream) };

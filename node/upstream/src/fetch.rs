@@ -33,7 +33,10 @@ pub(super) struct FetchError {
 /// Why [`send_once`] has no response.
 #[derive(Debug, thiserror::Error)]
 pub enum SendOnceError {
-    /// The connection failed, or closed before the response, for this reason.
+    /// No connection was opened, for this reason.
+    #[error("{0}")]
+    NotConnected(String),
+    /// The connection closed before the response, for this reason.
     #[error("{0}")]
     NoResponse(String),
     /// The server cannot be verified, for this reason: its certificate is rejected, or the TLS settings are unusable.
@@ -197,6 +200,8 @@ pub async fn send_once_over(
             SendOnceError::Unverified(cause)
         } else if matches!(failure, ConnectFailure::Tls(_)) {
             SendOnceError::Handshake(cause)
+        } else if error.is_connect() {
+            SendOnceError::NotConnected(cause)
         } else {
             SendOnceError::NoResponse(cause)
         }

@@ -156,7 +156,8 @@ impl<'a> Client<'a> {
 
     fn no_response(&self, error: &SendOnceError) -> Failure {
         let origin = &self.origin;
-        let is_plain = self.backend.tls.is_none() && matches!(error, SendOnceError::NoResponse(_));
+        let is_plain = self.backend.tls.is_none()
+            && matches!(error, SendOnceError::NotConnected(_) | SendOnceError::NoResponse(_));
         let hint = if is_plain { " If it expects TLS, use https://." } else { "" };
         Cause::UnexpectedResponse.because(format!("{origin} sent no usable HTTP response: {error}.{hint}"))
     }
