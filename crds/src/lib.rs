@@ -67,8 +67,8 @@ pub use snapshot::{
     PriceOrigin, PriceTable, Probe, Protocol, Proxy, ProxyCredentials, Quota, Redirect, ReferenceSet,
     RequestScope, ReservationMode, ResourceName, ResponseCache, Retirement, RetryPolicy, Role, Roots,
     RouteTable, Rule, Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, SpecVersion, Successor,
-    Tags, Team, TeamTable, TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, Verdict,
-    certificate_names, is_pool, key_identity,
+    Tags, Team, TeamTable, TemporaryOverride, TenantTable, Threshold, TokenExchange, UpstreamTls, UserSignIn,
+    Verdict, certificate_names, is_pool, key_identity,
 };
 pub use snapshot::{BodyMode, DirectionMode, ProcessingMode, Processor, ProcessorPolicy, ProcessorTable};
 pub use tls_provider::tls_provider;

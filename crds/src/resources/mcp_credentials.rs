@@ -17,6 +17,31 @@ pub(crate) struct McpBackendSecurity {
     pub(crate) token_exchange: Option<McpTokenExchange>,
     /// Signs requests with AWS Signature Version 4.
     pub(crate) aws_credentials: Option<McpAwsCredentials>,
+    /// Has each user sign in to the server with their own account. The gateway stores and refreshes their tokens.
+    pub(crate) user_sign_in: Option<McpUserSignIn>,
+}
+
+/// Settings for each user's own sign-in at an MCP server.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct McpUserSignIn {
+    /// The authorization server's issuer URL. Defaults to the first one that the MCP server names. It must be set for
+    /// a private address other than the MCP server's own, and with `clientID`.
+    pub(crate) issuer: Option<String>,
+    /// The ID of a client that you have registered at the issuer. If not set, the gateway registers itself.
+    #[serde(rename = "clientID")]
+    #[schemars(length(min = 1))]
+    pub(crate) client_id: Option<String>,
+    /// The Secret that holds that client's secret under the key clientSecret.
+    pub(crate) client_secret_ref: Option<SecretReference>,
+    /// The scopes to request. Defaults to those that the MCP server asks for.
+    pub(crate) scopes: Option<Vec<String>>,
+    /// The server's public URL, which tokens are issued for. Defaults to the Backend's address and `path`. It must be
+    /// set for a Service.
+    pub(crate) resource: Option<String>,
+    /// Omits the `resource` parameter (RFC 8707), for an authorization server that rejects it.
+    #[serde(default)]
+    pub(crate) omit_resource: bool,
 }
 
 /// Settings for OAuth token exchange (RFC 8693).

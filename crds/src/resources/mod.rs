@@ -163,7 +163,7 @@ pub(crate) use inference_pool::{EndpointPickerRef, FailureMode, PodSelector, Por
 pub(crate) use llm_request_cost::{CostType, LlmRequestCost};
 pub(crate) use mcp_credentials::{
     InjectionPolicy, McpActorJwt, McpActorToken, McpApiKey, McpAwsCredentials, McpBackendSecurity,
-    McpClientAuth, McpTokenExchange, SigningAlgorithm,
+    McpClientAuth, McpTokenExchange, McpUserSignIn, SigningAlgorithm,
 };
 pub(crate) use mcp_route::{
     ActionSpec, BackendSelector, ForwardedHeader, McpAuthorization, McpBackendRef, McpJwks, McpOauth,

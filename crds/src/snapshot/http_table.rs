@@ -15,7 +15,7 @@ use regex::Regex;
 use super::host::HostMap;
 use super::listener_table::ListenerIds;
 use super::table::by_host;
-use super::{Attachment, HeaderMatch, ListenerId, McpEndpoint, Rule, ValueMatch};
+use super::{Attachment, HeaderMatch, ListenerId, McpEndpoint, Rule, UserSignIn, ValueMatch};
 
 /// All HTTPRoutes.
 #[derive(Debug, Default)]
@@ -214,6 +214,16 @@ impl HttpTable {
     pub fn attachments(&self) -> Vec<(ListenerId, &Rule)> {
         let entries = self.hosts.patterns().into_values().flatten();
         entries.flat_map(|entry| entry.listener_ids.iter().map(|id| (*id, &*entry.rule.rule))).collect()
+    }
+
+    /// The MCP servers at which each user signs in. A server may be listed several times.
+    pub fn user_sign_ins(&self) -> impl Iterator<Item = &Arc<UserSignIn>> {
+        let entries = self.hosts.patterns().into_values().flatten();
+        let routes = entries.filter_map(|entry| match entry.rule.mcp.as_ref()? {
+            McpEndpoint::Servers(route) => Some(route),
+            McpEndpoint::ResourceMetadata(_) | McpEndpoint::IssuerMetadata(_) => None,
+        });
+        routes.flat_map(|route| &route.servers).filter_map(|server| server.user_sign_in.as_ref())
     }
 
     /// The rules of HTTPRoutes that send requests to their backends. A rule may be listed several times.

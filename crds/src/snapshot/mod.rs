@@ -74,7 +74,8 @@ pub use listener_table::{InboundPort, ListenerAddress, ListenerId, ListenerTable
 pub use locality::{Distance, Locality};
 pub use mcp::{
     Actor, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpCaller, McpEndpoint, McpKey, McpKeyLocation,
-    McpOperation, McpRoute, McpServer, McpTransport, NameFilter, Permissions, TokenExchange, Verdict,
+    McpOperation, McpRoute, McpServer, McpTransport, NameFilter, Permissions, TokenExchange, UserSignIn,
+    Verdict,
 };
 pub use model_override::ModelOverride;
 pub use network::{AddressDetection, Network};

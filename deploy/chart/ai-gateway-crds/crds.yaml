@@ -3701,6 +3701,58 @@ spec:
                           required:
                           - stsEndpoint
                           type: object
+                        userSignIn:
+                          description: Has each user sign in to the server with their own account. The gateway stores and refreshes their tokens.
+                          properties:
+                            clientID:
+                              description: "The ID of a client that you have registered at the issuer. If not set, the gateway registers itself."
+                              minLength: 1
+                              type: string
+                            clientSecretRef:
+                              description: "The Secret that holds that client's secret under the key clientSecret."
+                              properties:
+                                group:
+                                  default: ""
+                                  description: "Group of the object. Defaults to the core group (empty)."
+                                  maxLength: 253
+                                  pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
+                                  type: string
+                                kind:
+                                  default: Secret
+                                  description: "Kind of the object. Defaults to `Secret`."
+                                  maxLength: 63
+                                  minLength: 1
+                                  pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
+                                  type: string
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                namespace:
+                                  description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
+                                  maxLength: 63
+                                  minLength: 1
+                                  pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            issuer:
+                              description: "The authorization server's issuer URL. Defaults to the first one that the MCP server names. It must be set for a private address other than the MCP server's own, and with `clientID`."
+                              type: string
+                            omitResource:
+                              description: "Omits the `resource` parameter (RFC 8707), for an authorization server that rejects it."
+                              type: boolean
+                            resource:
+                              description: "The server's public URL, which tokens are issued for. Defaults to the Backend's address and `path`. It must be set for a Service."
+                              type: string
+                            scopes:
+                              description: The scopes to request. Defaults to those that the MCP server asks for.
+                              items:
+                                type: string
+                              type: array
+                          type: object
                       type: object
                     toolSelector:
                       description: Selects the tools to expose. Exclusions take precedence over inclusions. Defaults to all tools.
@@ -5794,6 +5846,58 @@ spec:
                               type: string
                           required:
                           - stsEndpoint
+                          type: object
+                        userSignIn:
+                          description: Has each user sign in to the server with their own account. The gateway stores and refreshes their tokens.
+                          properties:
+                            clientID:
+                              description: "The ID of a client that you have registered at the issuer. If not set, the gateway registers itself."
+                              minLength: 1
+                              type: string
+                            clientSecretRef:
+                              description: "The Secret that holds that client's secret under the key clientSecret."
+                              properties:
+                                group:
+                                  default: ""
+                                  description: "Group of the object. Defaults to the core group (empty)."
+                                  maxLength: 253
+                                  pattern: "^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"
+                                  type: string
+                                kind:
+                                  default: Secret
+                                  description: "Kind of the object. Defaults to `Secret`."
+                                  maxLength: 63
+                                  minLength: 1
+                                  pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
+                                  type: string
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                namespace:
+                                  description: Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
+                                  maxLength: 63
+                                  minLength: 1
+                                  pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            issuer:
+                              description: "The authorization server's issuer URL. Defaults to the first one that the MCP server names. It must be set for a private address other than the MCP server's own, and with `clientID`."
+                              type: string
+                            omitResource:
+                              description: "Omits the `resource` parameter (RFC 8707), for an authorization server that rejects it."
+                              type: boolean
+                            resource:
+                              description: "The server's public URL, which tokens are issued for. Defaults to the Backend's address and `path`. It must be set for a Service."
+                              type: string
+                            scopes:
+                              description: The scopes to request. Defaults to those that the MCP server asks for.
+                              items:
+                                type: string
+                              type: array
                           type: object
                       type: object
                     toolSelector:

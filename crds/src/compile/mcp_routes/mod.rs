@@ -8,6 +8,7 @@ mod annotations;
 mod exchange;
 mod permissions;
 mod servers;
+mod user_sign_in;
 
 use std::sync::Arc;
 

@@ -1,9 +1,11 @@
 //! Compiles the MCP servers of a route: address, name, credentials, and tool and prompt filters.
 
+use std::sync::Arc;
+
 use http::HeaderName;
 use regex::Regex;
 
-use super::{annotations, exchange};
+use super::{annotations, exchange, user_sign_in};
 use crate::compile::certificates;
 use crate::compile::grants::{self, Referrer};
 use crate::compile::http_routes::{Context, HttpTableBuilder};
@@ -105,7 +107,7 @@ fn read_server(
     let backend = if kind == "Backend" { context.index.backends.find(&target) } else { None };
     let backend = backend.map(|backend| backend.loaded);
     let invalid = |expected| FieldError::new(".name", excerpt(name), expected);
-    let server = McpServer {
+    let mut server = McpServer {
         transport: annotations::transport(backend).map_err(invalid)?,
         headers: annotations::headers(context.index, backend).map_err(invalid)?,
         name: name.to_string(),
@@ -116,7 +118,10 @@ fn read_server(
         key: key.transpose()?,
         forward_headers: read_forwarded(forward_headers)?,
         exchange: exchange.transpose()?,
+        user_sign_in: None,
     };
+    let sign_in = user_sign_in::read(context.index, loaded, reference, (&server, &candidate.backend))?;
+    server.user_sign_in = sign_in.map(Arc::new);
     Ok(ServerEntry { candidate, server })
 }
 

@@ -201,3 +201,22 @@ fn a_policy_reports_the_key_that_its_secret_lacks() {
         problems.iter().find(|problem| problem.resource.starts_with("BackendSecurityPolicy")).unwrap();
     assert!(of_policy.expected.contains("apiKey"), "{of_policy}");
 }
+
+#[test]
+fn only_the_platform_can_ask_users_to_sign_in_to_an_mcp_server() {
+    let sign_in = "issuer: 'https://a.test', clientID: a, url: 'https://b.test', roles: [{role: member}]";
+    let server = "{name: b, group: gateway.envoyproxy.io, kind: Backend, securityPolicy: {userSignIn: {}}}";
+    let tools = |namespace: &str| {
+        let route = format!("{PARENT}, path: /{namespace}, backendRefs: [{server}]");
+        object("Backend", &format!("{namespace}/b"), "endpoints: [{fqdn: {hostname: c.test, port: 80}}]")
+            + &object("MCPRoute", &format!("{namespace}/tools"), &route)
+    };
+    let text = gateway("default/front", "port: 80")
+        + &object("SignIn", "default/company", sign_in)
+        + &tools("default")
+        + &tools("apps");
+    let (snapshot, problems) = compile(&text, &["default"]);
+    assert_eq!(rejected(&problems), ["MCPRoute apps/tools"]);
+    let servers = snapshot.http.user_sign_ins().map(|server| format!("{} {}", server.name, server.resource));
+    assert_eq!(servers.collect::<Vec<_>>(), ["default/b http://c.test/mcp"]);
+}

@@ -9,7 +9,7 @@ use http::{HeaderName, HeaderValue};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
-use super::{Jwks, ResourceName, Rule, Sensitive};
+use super::{Backend, Jwks, ResourceName, Rule, Sensitive};
 
 pub use permission::{McpCaller, McpOperation, Permissions, Verdict};
 pub(crate) use permission::{McpClaim, McpCondition, McpRule, McpTool};
@@ -48,6 +48,13 @@ pub struct McpRoute {
     pub scopes: Vec<String>,
 }
 
+impl McpRoute {
+    /// Whether each user signs in to one of the servers.
+    pub fn has_user_sign_in(&self) -> bool {
+        self.servers.iter().any(|server| server.user_sign_in.is_some())
+    }
+}
+
 /// An MCP server.
 #[derive(Debug)]
 pub struct McpServer {
@@ -69,6 +76,8 @@ pub struct McpServer {
     pub key: Option<McpKey>,
     /// Exchanges a user's token for one that the server accepts.
     pub exchange: Option<TokenExchange>,
+    /// Set if each user signs in to the server.
+    pub user_sign_in: Option<Arc<UserSignIn>>,
     /// The client headers to forward, as pairs of client-side and server-side name.
     pub forward_headers: Vec<(HeaderName, HeaderName)>,
 }
@@ -102,6 +111,29 @@ pub struct TokenExchange {
     pub actor: Option<Actor>,
     /// The max time to cache an exchanged token.
     pub cache_ttl: Option<Duration>,
+}
+
+/// An MCP server at which each user signs in with their own account.
+#[derive(Clone, Debug)]
+pub struct UserSignIn {
+    /// The name of the server's Backend or Service.
+    pub name: ResourceName,
+    /// How the server is reached.
+    pub backend: Arc<Backend>,
+    /// The HTTP path of the server's MCP endpoint.
+    pub path: String,
+    /// The server's canonical URL.
+    pub resource: String,
+    /// Whether OAuth requests leave out the `resource` parameter.
+    pub omits_resource: bool,
+    /// The only authorization server to use. If `None`, the MCP server names one.
+    pub issuer: Option<String>,
+    /// A client that the operator has registered at `issuer`.
+    pub client_id: Option<String>,
+    /// That client's secret.
+    pub client_secret: Option<Sensitive>,
+    /// The scopes to request. If `None`, the MCP server names them.
+    pub scopes: Option<Vec<String>>,
 }
 
 /// A token that identifies the party acting for a user.
