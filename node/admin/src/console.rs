@@ -17,7 +17,7 @@ macro_rules! modules {
 
 /// The path and the source of each JavaScript module.
 const MODULES: &[(&str, &str)] = &modules! {
-    "api" "audit" "budget_editor" "budgets" "charts" "cluster" "content" "dialog" "diff" "dom" "download"
+    "api" "audit" "budget_editor" "budgets" "charts" "cluster" "connections" "content" "dialog" "diff" "dom" "download"
     "fields" "filters" "format" "guardrails" "health" "history" "incidents" "key_forms" "keys" "location" "main"
     "mcp_servers" "models" "names" "overview" "panel" "price_form" "provider_actions" "provider_fields"
     "provider_form" "providers" "request" "requests" "resource_state" "review" "routing" "routing_form"

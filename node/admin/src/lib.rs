@@ -46,6 +46,7 @@ mod litellm;
 mod local_revocations;
 mod machine_metrics;
 mod manifest_text;
+mod mcp_connections;
 mod me;
 mod missing_regions;
 pub mod models;
@@ -150,6 +151,8 @@ pub struct Admin {
     pub client_port: models::ClientPort,
     pub limits: ConcurrencyLimits,
     pub caches: Caches,
+    /// The tokens of users who have signed in to MCP servers.
+    pub mcp_grants: tollgate_oauth::Grants,
     /// Set if this node has a backup schedule.
     pub backups: Option<Arc<tollgate_ledger::backup::ScheduleStatus>>,
     /// The node's data directory.

@@ -24,7 +24,7 @@ use super::change::{ChangeOptions, ChangeRequest, change};
 use super::names::{self, Kind};
 use super::reply::{Json, JsonResult};
 use super::stored_token::{self, Creator};
-use super::{Admin, keys, revocation, selection};
+use super::{Admin, keys, mcp_connections, revocation, selection};
 
 pub(super) const PATH: &str = "/v1/users/offboard";
 const MAX_USER_BYTES: usize = 256;
@@ -76,6 +76,9 @@ pub(super) async fn offboard(
     let mut credentials = revoke_keys(&request, &admin, &operator).await?;
     let mut warnings = Vec::new();
     delete_tokens(&request, &admin, &operator, &mut credentials, &mut warnings).await?;
+    let disconnection = mcp_connections::disconnect_all(&admin, user).await?;
+    credentials.mcp_connections = disconnection.servers;
+    warnings.extend(disconnection.warnings);
     if undo {
         write_record().await?;
     }

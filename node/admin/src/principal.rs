@@ -57,6 +57,16 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
     Ok(principal)
 }
 
+/// Identifies the person whose browser has followed a link to a public route.
+pub(super) fn of_session_cookie(admin: &Admin, headers: &HeaderMap) -> Result<Principal, ApiError> {
+    let config = admin.gateway.config.latest();
+    let finder = CredentialFinder { headers, query: "" };
+    let cookie = finder.find(&KeySource::Cookie(SESSION_COOKIE.to_owned())).unwrap_or_default();
+    let principal = authenticate_session(admin, &config.snapshot, &cookie)?;
+    principal.check_active(&config)?;
+    Ok(principal)
+}
+
 /// Whether the request has the shared token, or a bearer token that decides who the caller is.
 pub(super) fn has_bearer_token(admin: &Admin, headers: &HeaderMap) -> bool {
     let finder = CredentialFinder { headers, query: "" };

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use tollgate_admin_types::error::ApiError;
+use tollgate_admin_types::mcp_connections::McpDisconnection;
 use tollgate_admin_types::pseudonymize::{PseudonymizeReport, PseudonymizeRequest};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
@@ -23,7 +24,7 @@ use super::admin_request::AdminRequest;
 use super::keys::erasure;
 use super::keys::select::consumer_of_id;
 use super::reply::{Json, JsonResult};
-use super::{missing_regions, requests};
+use super::{Admin, mcp_connections, missing_regions, requests};
 
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
 const MAX_NAMES: usize = 20;
@@ -100,7 +101,9 @@ pub(super) async fn pseudonymize(
     let mut missed = Missed { unreached, stopped: BTreeSet::new() };
     let mut incidents = None;
     let mut logs = None;
+    let mut disconnection = McpDisconnection::default();
     if confirm {
+        disconnection = disconnect(&admin, pseudonyms.keys(), &configured, &mut missed).await;
         let asked_ms = tollgate_runtime::clock::unix_ms();
         incidents = Some(change_files(history, &person, &mut missed)?);
         logs = Some(change_logs(history, &person, &mut missed)?);
@@ -113,15 +116,17 @@ pub(super) async fn pseudonymize(
 
     // The nodes report only counts, not which name matched. If they changed something and no name has matched
     // elsewhere, any of the names may be right, so none gets a warning.
-    let has_changed_logs =
-        incidents.is_some_and(|count| count > 0) || logs.is_some_and(|logs| logs.requests + logs.content > 0);
-    if has_changed_logs && unmatched.len() == pseudonyms.len() {
+    let has_changed = !disconnection.servers.is_empty()
+        || incidents.is_some_and(|count| count > 0)
+        || logs.is_some_and(|logs| logs.requests + logs.content > 0);
+    if has_changed && unmatched.len() == pseudonyms.len() {
         unmatched.clear();
     }
     let warning =
         |name| format!("nothing has the name `{name}`; check its spelling and case, unless this is a repeat");
     Ok(Json(PseudonymizeReport {
-        warnings: unmatched.into_iter().map(warning).collect(),
+        warnings: unmatched.into_iter().map(warning).chain(disconnection.warnings).collect(),
+        mcp_connections: disconnection.servers,
         confirmed: confirm,
         pseudonyms,
         consumers: person.found_consumers,
@@ -160,6 +165,30 @@ fn claim_consumers<'a>(
         }
     }
     configured
+}
+
+/// Ends the person's connections to MCP servers. They belong to a user, who is one of `names` or has one of `consumers`.
+async fn disconnect<'a>(
+    admin: &Admin,
+    names: impl Iterator<Item = &'a String>,
+    consumers: &[String],
+    missed: &mut Missed,
+) -> McpDisconnection {
+    let config = admin.gateway.config.latest();
+    let of_consumers =
+        consumers.iter().filter_map(|name| config.snapshot.consumers.by_name(name)?.user.clone());
+    let users: BTreeSet<String> = names.cloned().chain(of_consumers).collect();
+    let mut all = McpDisconnection::default();
+    for user in users {
+        match mcp_connections::disconnect_all(admin, &user).await {
+            Ok(McpDisconnection { servers, warnings }) => {
+                all.servers.extend(servers);
+                all.warnings.extend(warnings);
+            }
+            Err(error) => missed.unreached.push(format!("the connections to MCP servers: {}", error.message)),
+        }
+    }
+    all
 }
 
 /// Records the operation before it begins, because it may be interrupted.

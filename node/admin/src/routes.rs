@@ -19,6 +19,7 @@ use tollgate_admin_types::guardrails::TestRequest;
 use tollgate_admin_types::history::RollbackRequest;
 use tollgate_admin_types::key_lifecycle::{KeyReplacement, KeySelector, KeyUpdate, NewKey};
 use tollgate_admin_types::keys::KeyChange;
+use tollgate_admin_types::mcp_connections::McpDisconnectRequest;
 use tollgate_admin_types::models::TrialRequest;
 use tollgate_admin_types::offboard::OffboardRequest;
 use tollgate_admin_types::prices::PriceForm;
@@ -42,15 +43,16 @@ use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backends, backup, budget_form, budgets, capacities, cluster_keys, content, doctor,
     explain, export, fail_open, forecast, forfeits, forms, guardrails, history, incidents, inventory, keys,
-    kubernetes, listing, me, models, nodes, offboard, openapi, price_form, providers, pseudonymize,
-    reconciliation, refusals, regions, repairs, requests, resources, retention, routing, secrets, segments,
-    sign_in, spending, status, teams, tokens,
+    kubernetes, listing, mcp_connections, me, models, nodes, offboard, openapi, price_form, providers,
+    pseudonymize, reconciliation, refusals, regions, repairs, requests, resources, retention, routing,
+    secrets, segments, sign_in, spending, status, teams, tokens,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
     [
         node(),
         authentication(),
+        mcp_sign_in(),
         usage(),
         configuration(),
         api_keys(),
@@ -90,6 +92,26 @@ fn node() -> Vec<Route> {
             "Get the version, configuration problems, backend health and cluster state."),
         Route::new("runDoctor", Method::GET, "/v1/doctor", Readers, doctor::report,
             "Check the cluster against a checklist for production."),
+    ]
+}
+
+#[rustfmt::skip]
+fn mcp_sign_in() -> Vec<Route> {
+    vec![
+        Route::new("beginMcpConnection", Method::GET, tollgate_oauth::CONNECT_PATH, Public, mcp_connections::connect,
+            "Redirect a browser that has opened its user's link to an MCP server's sign-in.")
+            .kind(Kind::SignIn),
+        Route::new("finishMcpConnection", Method::GET, tollgate_oauth::CALLBACK_PATH, Public, mcp_connections::callback,
+            "Receive the response of an MCP server's sign-in.")
+            .kind(Kind::SignIn),
+        Route::new("getMcpClientMetadata", Method::GET, tollgate_oauth::CLIENT_METADATA_PATH, Public, mcp_connections::client_metadata,
+            "Get the document that describes the gateway as an OAuth client of an MCP server.")
+            .kind(Kind::Probe),
+        Route::new("listMcpConnections", Method::GET, api::mcp_connections::PATH, AllRoles, mcp_connections::list,
+            "List the MCP servers at which the caller can sign in, and their connections."),
+        Route::new("endMcpConnection", Method::POST, api::mcp_connections::DISCONNECT_PATH, AllRoles, mcp_connections::disconnect,
+            "Delete and revoke the caller's tokens for an MCP server.")
+            .body([Content::of::<McpDisconnectRequest>(JSON)]),
     ]
 }
 

@@ -71,7 +71,7 @@ impl ServerCall {
             if !failure.may_have_run() {
                 admitted.fail_attempt(AttemptState::Rejected);
             }
-            link.refusal(failure)
+            link.call_refusal(failure, &self.message)
         })?;
         context.streamed = is_event_stream(response.headers());
         Ok(response)

@@ -9,6 +9,7 @@ use tollgate_api::mcp::{
     is_stateless,
 };
 use tollgate_crds::McpRoute;
+use tollgate_oauth::User;
 
 use super::session::{ClientSession, hash, random_id};
 use super::state::McpGateway;
@@ -31,6 +32,8 @@ pub(crate) struct McpContext {
     pub(super) namings: Vec<Naming>,
     pub(super) servers: ToolServers,
     pub(super) caller: Caller,
+    /// The person whose tokens the client may use. It is set only if one of the servers has a sign-in.
+    pub(super) user: Option<User>,
     /// The request after authentication, without its body.
     pub(super) head: Call,
     pub(super) client: McpClient,
@@ -163,6 +166,14 @@ pub(crate) fn check_audience(route: &McpRoute, caller: &Caller, head: &Call) -> 
         return Ok(());
     }
     Err(Refusal::BadToken { reason: "the audience (`aud`) is not the URL of this MCP endpoint" })
+}
+
+/// The value of [`McpContext::user`].
+pub(crate) fn verified_user(gateway: &McpGateway, route: &McpRoute, caller: &Caller) -> Option<User> {
+    if !route.has_user_sign_in() {
+        return None;
+    }
+    User::of_consumer(&gateway.config.latest(), caller.consumer.authenticated()?)
 }
 
 impl McpContext {

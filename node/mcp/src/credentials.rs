@@ -12,6 +12,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tollgate_crds::{McpKey, McpKeyLocation, McpTransport, TokenExchange};
+use tollgate_oauth::User;
 
 use super::context::McpContext;
 use super::session::hash;
@@ -54,7 +55,9 @@ impl McpContext {
                 && !name.starts_with("x-b3-")
         });
         let headers = headers.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
-        hash(names.into_iter().map(str::as_bytes).chain(headers))
+        // An edit can give a Consumer another user.
+        let user = self.user.as_ref().filter(|_| self.route.servers[index].user_sign_in.is_some());
+        hash(names.into_iter().chain(user.map(User::name)).map(str::as_bytes).chain(headers))
     }
 
     /// Whether a server's results may differ between clients.
@@ -89,8 +92,9 @@ impl McpContext {
         format!("{}{}", self.route.rules[index].candidates[0].backend.name, self.route.servers[index].path)
     }
 
-    /// The server's address, with the credentials for this client.
-    pub(super) async fn target(&self, index: usize) -> Result<Target, Failure> {
+    /// The server's address, with the credentials for this client. `rejected` is a user's token that the server has just
+    /// refused.
+    pub(super) async fn target(&self, index: usize, rejected: Option<&str>) -> Result<Target, Failure> {
         let server = &self.route.servers[index];
         let mut headers = HeaderMap::new();
         let mut query = None;
@@ -123,6 +127,10 @@ impl McpContext {
             let token = Box::pin(self.exchange_token(&server.name, exchange)).await?;
             set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {token}"))?;
         }
+        if let Some(sign_in) = &server.user_sign_in {
+            let token = Box::pin(self.user_token(sign_in, rejected)).await?;
+            set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {}", token.expose()))?;
+        }
         Ok(Target {
             key: self.server_key(index),
             server: server.name.clone(),
@@ -132,6 +140,7 @@ impl McpContext {
             query,
             headers,
             uses_client_token: self.uses_client_token(index),
+            uses_grant: server.user_sign_in.is_some(),
         })
     }
 
@@ -143,8 +152,9 @@ impl McpContext {
         let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
         // If the client sent the header but it is gone, the gateway's own authentication has consumed it.
         let is_consumed = !has_token && self.caller.sent_authorization();
-        // A token exchange or an AWS signature replaces the client's token.
-        if is_consumed || server.exchange.is_some() || backend.aws.is_some() {
+        // A token exchange, a user's sign-in or an AWS signature replaces the client's token.
+        if is_consumed || server.exchange.is_some() || server.user_sign_in.is_some() || backend.aws.is_some()
+        {
             return false;
         }
 

@@ -64,6 +64,9 @@ impl McpContext {
         if method == "initialize" && !is_stateless {
             return self.initialize(&message, context).await;
         }
+        if let Some(link) = self.connect_tool_link(&message) {
+            return link.call_connect_tool(&message).await;
+        }
         if let Some(link) = self.passthrough_link(method).await? {
             self.authorize(0, &message, None)?;
             // `subscriptions/listen` is reduced to what the client may subscribe to.

@@ -80,6 +80,10 @@ where
 
 /// Remembers whether a server was slow, so that the next query waits less for it, and logs a failure.
 fn record_outcome(link: &Link, failure: Option<&Failure>, started: Instant) {
+    // A user who has not signed in says nothing about the server.
+    if matches!(failure, Some(Failure::SignIn(_))) {
+        return;
+    }
     let Some(failure) = failure else {
         link.health().slow.remove(&link.health_key());
         return;

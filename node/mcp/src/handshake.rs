@@ -95,7 +95,7 @@ impl McpContext {
             join_all(deletions).await;
             return Err(challenge);
         }
-        if !outcomes.iter().any(Result::is_ok) {
+        if !outcomes.iter().any(is_usable) {
             return self.first_failure(&links, outcomes, request);
         }
 
@@ -116,7 +116,7 @@ impl McpContext {
     }
 
     /// The result of `initialize`. `infos` has each server's name and description, and `legs` the sessions with the
-    /// servers that have responded, of which there is at least one.
+    /// servers that have responded.
     fn merged_result(&self, request: &Message, infos: &[(&str, Fields)], legs: &[BackendSession]) -> Fields {
         // Use the client's version if it is supported, and otherwise the newest one with sessions.
         let requested = request.params().text("protocolVersion");
@@ -125,8 +125,9 @@ impl McpContext {
             .filter(|version| SESSION_VERSIONS.contains(version))
             .unwrap_or(SESSION_VERSIONS[0]);
 
-        // A route with one session-based server passes on that server's result. Otherwise the gateway builds one.
-        let has_one_server = self.namings.len() == 1;
+        // A route with one session-based server passes on that server's result. Otherwise the gateway builds one. So
+        // it does if the user signs in to the server, because the client must then expect its lists to change.
+        let has_one_server = self.namings.len() == 1 && !self.route.has_user_sign_in();
         match infos {
             [(_, info)] if has_one_server && info.get("protocolVersion").is_some() => {
                 let mut info = info.clone();
@@ -150,7 +151,7 @@ impl McpContext {
         let links = self.links(request);
         let outcomes = gather(&links, LATE_SERVER_WAIT, |link| async move { link.discover().await }).await;
         self.check_token(&links, &outcomes)?;
-        if !outcomes.iter().any(Result::is_ok) {
+        if !outcomes.iter().any(is_usable) {
             return self.first_failure(&links, outcomes, request);
         }
         let versions: Vec<String> =
@@ -170,7 +171,7 @@ impl McpContext {
         let is_served = links
             .iter()
             .zip(outcomes)
-            .any(|(link, outcome)| outcome.is_ok() && (!has_token || self.uses_client_token(link.index)));
+            .any(|(link, outcome)| is_usable(outcome) && (!has_token || self.uses_client_token(link.index)));
         if is_served {
             return Ok(());
         }
@@ -204,6 +205,11 @@ impl McpContext {
             }),
         }
     }
+}
+
+/// Whether a server has responded, or only waits for the user to sign in.
+fn is_usable<T>(outcome: &Result<T, Failure>) -> bool {
+    matches!(outcome, Ok(_) | Err(Failure::SignIn(_)))
 }
 
 /// The `CAPABILITIES` that `fields` declares, each paired with `server`, which is `None` for the client's capabilities.

@@ -43,6 +43,7 @@ mod request;
 mod response;
 pub(crate) mod response_stream;
 mod session;
+mod sign_in;
 mod state;
 mod transport;
 mod watchdog;

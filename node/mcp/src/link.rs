@@ -29,6 +29,9 @@ use super::transport::{
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::refusal::Refusal;
 
+/// How often a request is repeated with a user's newer token. The first may come from a replica that lags.
+const MAX_GRANT_RETRIES: usize = 2;
+
 /// One server of the route, as the client of one request uses it.
 #[derive(Clone)]
 pub(crate) struct Link {
@@ -69,6 +72,9 @@ impl Link {
 
     /// Converts a failure to a refusal that names the server's backend. The route has one rule for each server.
     pub(super) fn refusal(&self, failure: Failure) -> Refusal {
+        if let Failure::SignIn(need) = &failure {
+            return self.ask_to_sign_in(need, None);
+        }
         failure.into_refusal(self.context.route.rules[self.index].candidates[0].backend.name.to_string())
     }
 
@@ -118,23 +124,29 @@ impl Link {
         Ok(is_server_stateless.then(BackendSession::stateless))
     }
 
-    /// Runs `request` with the server's address and credentials. If these include a token from a token exchange and the
-    /// server rejects it, repeats the request once with a new token.
+    /// Runs `request` with the server's address and credentials. If the server rejects a token from a token exchange or
+    /// from the user's sign-in, repeats the request with a new token.
     pub(super) async fn with_target<T, F>(&self, request: impl Fn(Target) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        let mut is_retry = false;
+        let mut retries = 0;
+        let mut rejected = None;
         loop {
-            let result = request(self.context.target(self.index).await?).await;
+            let target = self.context.target(self.index, rejected.as_deref()).await?;
+            let grant_token = target.grant_token().map(str::to_owned);
+            let result = request(target).await;
             if !matches!(result, Err(Failure::CredentialRejected)) {
                 return result;
             }
-            let had_token = self.context.forget_token(self.index);
-            if !had_token || is_retry {
+            let had_exchanged_token = self.context.forget_token(self.index);
+            let max_retries =
+                if grant_token.is_some() { MAX_GRANT_RETRIES } else { had_exchanged_token.into() };
+            if retries == max_retries {
                 return result;
             }
-            is_retry = true;
+            retries += 1;
+            rejected = grant_token;
         }
     }
 

@@ -188,7 +188,9 @@ impl Merger {
             let last_event_id = self.cursor.last_ids.get(&link.index).cloned();
             let link = link.clone();
             let updates =
-                generate(|out| async move { link.follow(request.as_ref(), last_event_id, &out).await });
+                generate(
+                    |out| async move { link.follow_each_grant(request.as_ref(), last_event_id, &out).await },
+                );
             sources.push(updates.map(move |update| (position, update)).boxed());
         }
 
@@ -298,6 +300,31 @@ impl Link {
         request
     }
 
+    /// Like `follow`, but starts over whenever the user connects to the server or is disconnected, and tells the client.
+    async fn follow_each_grant(
+        &self,
+        request: Option<&CheckedMessage>,
+        mut last_event_id: Option<String>,
+        out: &Sink<Update>,
+    ) {
+        if self.server().user_sign_in.is_none() {
+            return self.follow(request, last_event_id, out).await;
+        }
+        let mut generation = self.generation();
+        loop {
+            let next = tokio::select! {
+                next = self.next_generation(generation) => next,
+                () = self.follow(request, last_event_id.take(), out) => self.next_generation(generation).await,
+            };
+            let is_connected = next != 0;
+            if is_connected && let Some(completion) = self.completion(generation) {
+                out.send(Update::Event(Block { data: completion.to_json(), ..Block::default() })).await;
+            }
+            out.send(Update::Announce).await;
+            generation = next;
+        }
+    }
+
     /// Keeps the server's stream open. Returns if the server offers none.
     async fn follow(
         &self,
@@ -320,8 +347,8 @@ impl Link {
             out.send(Update::Unavailable).await;
             match result {
                 // The server offers no stream to this client, so a retry would not help. From 408 (timeout) on, a
-                // status is treated as temporary.
-                Err(Failure::Status(400..=407)) => return,
+                // status is treated as temporary. After a sign-in, `follow_each_grant` starts over.
+                Err(Failure::Status(400..=407) | Failure::SignIn(_)) => return,
                 // After a failure, the next successful attempt announces the server's lists.
                 Err(_) => was_missing = true,
                 Ok(()) => was_missing = false,
@@ -357,8 +384,8 @@ impl Link {
         Ok(())
     }
 
-    /// Listens on the principal's connection until it fails. Always returns `SessionLost`, after which `follow`
-    /// retries.
+    /// Listens on the principal's connection until it fails. Unless the user must sign in, returns `SessionLost`,
+    /// after which `follow` retries.
     async fn follow_connection(&self, filter: Option<Fields>, attempt: &Attempt<'_>) -> Result<(), Failure> {
         let mut events = self.connect(Action::Listen(filter), None);
         let mut is_first = true;
@@ -372,6 +399,7 @@ impl Link {
                     let block = Block { data: message.to_json(), ..Block::default() };
                     attempt.out.send(Update::Event(block)).await;
                 }
+                Event::Failed(failure @ Failure::SignIn(_)) => return Err(failure),
                 // Drop the failure, because `follow` gives up on some HTTP statuses. Here they may only mean that the
                 // server is still being deployed.
                 Event::Failed(_) => break,

@@ -32,7 +32,13 @@ impl McpContext {
         request: &CheckedMessage,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
-        let outcomes = gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await }).await;
+        let mut outcomes =
+            gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await }).await;
+        for (link, outcome) in links.iter().zip(&mut outcomes) {
+            if let Err(Failure::SignIn(need)) = outcome {
+                *outcome = Ok(link.page_without_sign_in(request.method(), need));
+            }
+        }
         // Fail if a server's authentication challenge has to reach the client.
         self.check_token(&links, &outcomes)?;
 
@@ -75,10 +81,7 @@ impl McpContext {
             return owners.pop();
         }
         let method = if matches!(subject, Subject::Tool(_)) { "tools/list" } else { "prompts/list" };
-        let mut request = CheckedMessage::request(&negotiate::request_id(), method, &json!({}));
-        if self.client.is_stateless {
-            add_stateless_meta(&mut request, &self.client.capabilities);
-        }
+        let request = self.own_request(method);
         let links: Vec<Link> = owners.iter().map(|(index, _)| self.link(*index)).collect();
         let request = &request;
         let pages =
@@ -87,6 +90,15 @@ impl McpContext {
             |page: &Page| page.entries.iter().any(|entry| entry_name(method, entry) == subject.text());
         let position = pages.iter().position(|page| page.as_ref().is_ok_and(has_name));
         Some(owners.swap_remove(position.unwrap_or(0)))
+    }
+
+    /// A request without parameters that the gateway sends for this client.
+    pub(super) fn own_request(&self, method: &str) -> CheckedMessage {
+        let mut request = CheckedMessage::request(&negotiate::request_id(), method, &json!({}));
+        if self.client.is_stateless {
+            add_stateless_meta(&mut request, &self.client.capabilities);
+        }
+        request
     }
 }
 
@@ -99,8 +111,8 @@ impl Link {
     async fn list(&self, request: &CheckedMessage) -> Result<Page, Failure> {
         let mcp = &self.context;
         let method = request.method();
-        // A list may depend on who asks and on the client's capabilities, so both are part of the cache key.
-        let owner = format!("{} {}", self.principal, mcp.client.capabilities);
+        // A list may depend on who asks, on the account that they have connected, and on the client's capabilities.
+        let owner = format!("{} {} {}", self.principal, self.generation(), mcp.client.capabilities);
         let key = ListKey { server: self.server_key(), method: method.to_owned(), owner };
         let cache = &mcp.gateway.mcp.list_cache;
         // Only a request without a cursor uses the cache. `results` has the server's result for each page.

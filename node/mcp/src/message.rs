@@ -66,12 +66,15 @@ impl McpContext {
     /// Validates a message, finds its server, and has the driver check its content.
     async fn check(
         self: &Arc<Self>,
-        message: Message,
+        mut message: Message,
         authorized: &mut Authorized,
         context: &mut RequestContext,
     ) -> Result<Content, Refusal> {
         if self.client.is_stateless && !self.server_checks_headers(&message).await? {
             self.check_headers(&message)?;
+        }
+        if self.client.is_stateless && self.user.is_some() {
+            Box::pin(self.resume_after_link(&mut message)).await?;
         }
         let mut destination = self.resolve(&message).await?;
         if let Some(Destination { link, subject: Subject::Tool(tool), resumes, .. }) = &destination {
@@ -100,6 +103,9 @@ impl McpContext {
     /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
     async fn resolve(self: &Arc<Self>, message: &Message) -> Result<Option<Destination>, Refusal> {
         let Some(subject) = self.validated_subject(message)? else { return Ok(None) };
+        if self.connect_tool_link(message).is_some() {
+            return Ok(None); // The gateway's own tool.
+        }
         let (index, mut server_subject) =
             self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
         self.authorize(index, message, Some(&server_subject))?;

@@ -10,7 +10,8 @@ pub(crate) fn namings(route: &McpRoute) -> Vec<Naming> {
         server: server.name.clone(),
         index,
         is_prefixed: server.is_prefixed,
-        is_passthrough: is_only_server && !server.is_prefixed,
+        // The gateway itself must respond for a server that the user has not connected.
+        is_passthrough: is_only_server && !server.is_prefixed && server.user_sign_in.is_none(),
     };
     route.servers.iter().enumerate().map(naming).collect()
 }

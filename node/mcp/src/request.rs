@@ -13,7 +13,7 @@ use tollgate_runtime::compute::Effort;
 use tollgate_telemetry::context::RequestContext;
 
 use super::batch::Batch;
-use super::context::{McpClient, McpContext, Sender, check_audience};
+use super::context::{McpClient, McpContext, Sender, check_audience, verified_user};
 use super::message::describe;
 use super::state::McpGateway;
 use crate::naming::namings;
@@ -58,6 +58,7 @@ pub async fn serve(
         gateway: Arc::clone(gateway),
         revision: ingress.config.revision,
         namings: namings(&route),
+        user: verified_user(gateway, &route, caller),
         route,
         servers,
         caller: caller.clone(),

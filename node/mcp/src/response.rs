@@ -46,6 +46,9 @@ impl ErrorFormat {
             *response.headers_mut() = *headers;
             return response;
         }
+        if let Refusal::McpSignIn { response: Some(response), .. } = refusal {
+            return with_json(StatusCode::OK, response.into());
+        }
         if let Refusal::McpForbidden { message, scopes } = refusal {
             let challenge =
                 if scopes.is_empty() { None } else { self.challenge(Some("insufficient_scope"), &scopes) };

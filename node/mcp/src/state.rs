@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_cluster::member::Member;
+use tollgate_oauth::Grants;
 use tollgate_pipeline::pools::{self, Resource};
 use tollgate_pipeline::state::gateway::Gateway;
 
@@ -62,6 +63,8 @@ pub struct McpState {
     pub(super) sessionless: Cache<String, ()>,
     /// Exchanged access tokens, by a hash of the exchange settings and the user's token.
     pub(super) tokens: Cache<String, String>,
+    /// The tokens of users who have signed in to servers.
+    pub grants: Grants,
     /// The sessions that their clients have ended.
     pub(super) ended_sessions: Cache<String, ()>,
     /// The sessions that their servers have forgotten, by client session and server.
@@ -70,7 +73,7 @@ pub struct McpState {
 
 impl McpState {
     /// `files` may define stdio servers.
-    pub fn new(member: &Member, files: Vec<PathBuf>) -> Self {
+    pub fn new(member: &Member, grants: Grants, files: Vec<PathBuf>) -> Self {
         let cipher = Arc::new(StateCipher::new(member.node.keyring().clone()));
         let pool = Arc::new(Pool::new(files));
         let list_cache = Arc::new(ListCache::new());
@@ -94,6 +97,7 @@ impl McpState {
             sessionless: Cache::new(SERVER_TTL),
             // The default TTL is unused, because each token is inserted with its own lifetime.
             tokens: Cache::new(Duration::ZERO),
+            grants,
             ended_sessions: Cache::new(SESSION_TTL),
             lost_sessions: Cache::new(SESSION_TTL),
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tollgate_api::mcp::{LISTEN, Message};
 use tollgate_crds::McpEndpoint;
 
-use super::context::McpContext;
+use super::context::{McpContext, verified_user};
 use super::session::ClientSession;
 use crate::naming::namings;
 use tollgate_pipeline::call::caller::Caller;
@@ -76,8 +76,10 @@ fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> b
         client: before.client.clone(),
         servers: before.servers.clone(),
         caller: caller.clone(),
+        user: verified_user(&before.gateway, route, caller),
     };
     after.caller.authorize_route(&found.rule.rule).is_ok()
+        && after.user == before.user
         && describe_access(&after) == describe_access(before)
 }
 

@@ -43,8 +43,11 @@ fn describe(OffboardResult { user, offboarded, credentials, .. }: &OffboardResul
         format!("{user} can sign in again. Their old sessions, tokens and keys stay invalid.")
     };
 
-    let mut sections =
-        vec![("Revoked keys:", &credentials.revoked_keys), ("Deleted tokens:", &credentials.deleted_tokens)];
+    let mut sections = vec![
+        ("Revoked keys:", &credentials.revoked_keys),
+        ("Deleted tokens:", &credentials.deleted_tokens),
+        ("Disconnected MCP servers:", &credentials.mcp_connections),
+    ];
     if *offboarded {
         sections.push((
             "Service keys that they created still work. Replace them, or add --revoke-service-keys:",

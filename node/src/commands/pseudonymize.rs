@@ -58,6 +58,7 @@ fn format_report(report: &PseudonymizeReport) -> Vec<String> {
     let consumers: Vec<String> = report.consumers.iter().cloned().collect();
     let sections = [
         ("The person's consumers:", &consumers),
+        ("Disconnected MCP servers:", &report.mcp_connections),
         ("Still configured, so new requests are recorded under the real names:", &report.configured),
         ("Stopped nodes, which change their logs when they start again:", &report.stopped),
         ("Not reached:", &report.unreached),

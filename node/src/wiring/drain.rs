@@ -39,8 +39,11 @@ pub(super) async fn end_requests(
     let finished = async {
         closed.as_mut().await;
         // A request can outlive its connection, for example to read the usage of an abandoned response. Each request
-        // in flight holds one of the `slots`.
-        while gateway.slots.used() > 0 || gateway.mcp.pool.serves_peers() {
+        // in flight holds one of the `slots`. An interrupted refresh would make a user sign in to an MCP server again.
+        while gateway.slots.used() > 0
+            || gateway.mcp.pool.serves_peers()
+            || gateway.mcp.grants.is_refreshing()
+        {
             sleep(POLL_INTERVAL).await;
         }
     };

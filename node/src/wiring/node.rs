@@ -102,7 +102,8 @@ impl Node {
         let telemetry = telemetry(settings, metrics, attributes, &history)?;
         background.spawner().spawn("SIGHUP", reopen_on_hangup(Arc::clone(&telemetry))?);
         let limits = limits(settings)?;
-        let mcp = McpState::new(&member, settings.files());
+        let grants = tollgate_oauth::Grants::new(Arc::clone(&member), config.clone());
+        let mcp = McpState::new(&member, grants, settings.files());
         let gateway_setup = GatewaySetup {
             config: config.clone(),
             member,
@@ -146,6 +147,7 @@ impl Node {
             client_port: client_port(settings, &listener)?,
             limits: admin::ConcurrencyLimits::default(),
             caches: admin::Caches::default(),
+            mcp_grants: gateway.mcp.grants.clone(),
         };
 
         // The admin API reports "not ready" until startup finishes.

@@ -25,6 +25,7 @@ pub(super) const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_to
 const ADMISSION_DURATION: &str = "tollgate.admission.duration";
 pub const UPSTREAM_FAILURES: &str = "tollgate.upstream.failures";
 pub const UPSTREAM_RESENDS: &str = "tollgate.upstream.resends";
+pub const MCP_TOKEN_REFRESHES: &str = "tollgate.mcp.token_refreshes";
 const REFUSALS: &str = "tollgate.refusals";
 pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
 pub(super) const UNKNOWN_USAGE: &str = "tollgate.usage.unknown";
@@ -238,6 +239,7 @@ impl Metrics {
                 UPSTREAM_RESENDS,
                 "Upstream requests that were sent again, because the server had not processed them.",
             ),
+            (MCP_TOKEN_REFRESHES, "Refreshes of users' tokens for MCP servers, by outcome."),
             (COST, "Cost of requests, in billionths of a US dollar."),
             (SPANS_DROPPED, "Spans dropped because the queue was full or the export failed."),
             (UNPRICED, "Requests to models that have no price."),

@@ -35,6 +35,11 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("POST /auth/logout",            "", "", 404),
     ("POST /auth/start",             "", r#"{"challenge": "short"}"#, 400),
     ("POST /auth/token",             "", r#"{"refresh_token": "any"}"#, 404),
+    ("GET /auth/mcp/connect",        "", "", 404),
+    ("GET /auth/mcp/{namespace}/{name}/callback",    "/auth/mcp/default/any/callback", "", 404),
+    ("GET /auth/mcp/{namespace}/{name}/client.json", "/auth/mcp/default/any/client.json", "", 404),
+    ("GET /v1/mcp-connections",      "", "", 200),
+    ("POST /v1/mcp-connections/disconnect", "", r#"{"id": "any"}"#, 404),
     ("GET /v1/me",                   "", "", 200),
     ("POST /v1/tokens",              "", r#"{"name": "script", "role": "read-only"}"#, 200),
     ("POST /v1/users/offboard",      "", r#"{"user": "gone@example.com"}"#, 200),
@@ -213,7 +218,8 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         assert!(
             *status < 400
                 || has_code
-                || ["/auth/login", "/auth/callback", "/auth/logout"].contains(&template),
+                || ["/auth/login", "/auth/callback", "/auth/logout"].contains(&template)
+                || ["/auth/mcp/connect", "/auth/mcp/{namespace}/{name}/callback"].contains(&template),
             "{name}: {body}"
         );
         let schema = &operation["responses"][key]["content"][media_type]["schema"];

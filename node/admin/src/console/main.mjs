@@ -4,6 +4,7 @@
 import { auditPage } from "./audit.mjs";
 import { budgetsPage } from "./budgets.mjs";
 import { clusterPage } from "./cluster.mjs";
+import { connectionsPage, hasConnections } from "./connections.mjs";
 import { button, h, replace } from "./dom.mjs";
 import { reasonOf } from "./format.mjs";
 import { guardrailsPage } from "./guardrails.mjs";
@@ -42,6 +43,7 @@ const PAGES = [
   { name: "mcp-servers", title: "MCP servers", group: "Gateway", build: mcpServersPage, isShown: seesAll },
   { name: "teams", title: "Teams", group: "Access", build: teamsPage },
   { name: "keys", title: "Keys", group: "Access", build: keysPage },
+  { name: "connections", title: "Connections", group: "Access", build: connectionsPage, isShown: () => canConnect },
   { name: "budgets", title: "Budgets", group: "Access", build: budgetsPage },
   { name: "usage", title: "Usage", group: "Traffic", build: usagePage },
   { name: "requests", title: "Requests", group: "Traffic", build: requestsPage },
@@ -56,6 +58,8 @@ const nav = h("nav", { id: "pages", "aria-label": "Pages" });
 let isNew = false;
 /** Whether the cluster is new and has had no traffic. */
 let startsWithSetup = false;
+/** Whether the user had an MCP server to sign in to when the console was opened. */
+let canConnect = false;
 /** The page, and the request or team, that are shown. */
 let shown = "";
 
@@ -143,6 +147,7 @@ const start = async () => {
     const refusal = await identify();
     isNew = isAdmin() && (await isNewCluster());
     startsWithSetup = isNew && !(await hasTraffic());
+    canConnect = isSignedIn() && (await hasConnections());
     document.body.replaceChildren(...(isSignedIn() ? [header(), nav, main] : [signInForm(refusal, start)]));
     show();
   } catch (error) {

@@ -224,6 +224,7 @@ export interface Responses {
   "/v1/providers": { providers: Provider[]; presets: Preset[] };
   "/v1/routing": ListPage & { models: RoutedModel[] };
   "/v1/guardrails": { guardrails: (Listed & { summary: string })[] };
+  "/v1/mcp-connections": { connections: Connection[] };
   "/v1/mcp-servers": { servers: (Listed & Texts<"route" | "url" | "health">)[] };
   "/v1/models": {
     url: string;
@@ -392,3 +393,10 @@ export interface GuardrailReport {
   refused: string | null;
   masked: string | null;
 }
+
+export type Connection = Texts<"id" | "name" | "url"> & {
+  connect_url: string | null;
+  connected_ms: number | null;
+  expired: boolean;
+  scopes: string[];
+};

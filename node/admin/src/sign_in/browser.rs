@@ -10,6 +10,7 @@ use tollgate_identity::extract::CredentialFinder;
 use tollgate_pipeline::session_token::{TokenCipher, TokenKind};
 
 use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
+use crate::Admin;
 use crate::admin_request::AdminRequest;
 use crate::params::{Parameter, Values, pairs};
 use crate::principal::SESSION_COOKIE;
@@ -39,17 +40,25 @@ pub(crate) async fn config(AdminRequest { admin, .. }: AdminRequest) -> Json<Sig
 
 /// Redirects the browser to the OpenID provider, and stores the PKCE verifier in a cookie.
 pub(crate) async fn login(AdminRequest { admin, uri, .. }: AdminRequest) -> Page {
+    let bounded = |name| parameter(uri.query(), name).filter(|value| value.len() <= MAX_PARAMETER_BYTES);
+    // Parse and encode the query again, so that it is safe to put into a redirect.
+    let next = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(pairs(bounded("next").as_deref()))
+        .finish();
+    to_provider(&admin, bounded("team"), Client::Browser(next)).await
+}
+
+/// Like `login`, but the browser then returns to this path and query, which must be safe to put into a redirect.
+pub(crate) async fn login_and_return(admin: &Admin, path_and_query: String) -> Page {
+    to_provider(admin, None, Client::Link(path_and_query)).await
+}
+
+async fn to_provider(admin: &Admin, team: Option<String>, client: Client) -> Page {
     let redirect = async {
-        let sign_in = settings(&admin)?;
-        let bounded = |name| parameter(uri.query(), name).filter(|value| value.len() <= MAX_PARAMETER_BYTES);
-        // Parse and encode the query again, so that it is safe to put into a redirect.
-        let next = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(pairs(bounded("next").as_deref()))
-            .finish();
+        let sign_in = settings(admin)?;
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         // `begin` also returns the `state` parameter. It is already in the URL, and the provider sends it back.
-        let (url, _) =
-            begin(&admin, challenge.as_str().to_owned(), bounded("team"), Client::Browser(next)).await?;
+        let (url, _) = begin(admin, challenge.as_str().to_owned(), team, client).await?;
         Ok(Page::redirect(url).with_cookie(
             &sign_in,
             VERIFIER_COOKIE,
@@ -90,6 +99,7 @@ async fn respond_to_provider(
             return Ok(Page { status: StatusCode::OK, text, headers: Vec::new() });
         }
         Client::Browser(next) => format!("{}/?{next}", sign_in.url),
+        Client::Link(path_and_query) => format!("{}{path_and_query}", sign_in.url),
     };
 
     // Only a cookie is looked up, so the query is left empty.
@@ -117,16 +127,16 @@ pub(crate) async fn logout(AdminRequest { admin, .. }: AdminRequest) -> Page {
     }
 }
 
-fn parameter(query: Option<&str>, name: &str) -> Option<String> {
+pub(crate) fn parameter(query: Option<&str>, name: &str) -> Option<String> {
     pairs(query).into_iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value)
 }
 
 impl Page {
-    fn redirect(url: String) -> Self {
+    pub(crate) fn redirect(url: String) -> Self {
         Self { status: StatusCode::SEE_OTHER, text: String::new(), headers: vec![(header::LOCATION, url)] }
     }
 
-    fn failure(error: &ApiError) -> Self {
+    pub(crate) fn failure(error: &ApiError) -> Self {
         Self {
             status: error.status(),
             text: format!("Sign-in failed: {}\n", error.message),

@@ -51,9 +51,11 @@ enum Client {
     Browser(String),
     /// The CLI, with the loopback port on which it waits. Without a port, the person copies the code.
     Cli(Option<u16>),
+    /// A link to the admin port, with the path and query to return to.
+    Link(String),
 }
 
-fn settings(admin: &Admin) -> Result<Arc<SignIn>, ApiError> {
+pub(super) fn settings(admin: &Admin) -> Result<Arc<SignIn>, ApiError> {
     let sign_in = admin.gateway.config.latest().snapshot.sign_in.clone();
     sign_in.ok_or_else(|| ApiError::not_found("sign-in is not configured: there is no valid SignIn resource"))
 }

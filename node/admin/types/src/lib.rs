@@ -35,6 +35,7 @@ pub mod keys;
 pub mod kubernetes;
 pub mod ledger;
 pub mod limits;
+pub mod mcp_connections;
 pub mod models;
 pub mod nodes;
 pub mod offboard;

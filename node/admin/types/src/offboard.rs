@@ -44,13 +44,21 @@ pub struct Credentials {
     pub service_keys: Vec<String>,
     /// The tokens that the user has created for others. They still work.
     pub service_tokens: Vec<String>,
+    /// The MCP servers for which this request has deleted the user's tokens.
+    pub mcp_connections: Vec<String>,
 }
 
 impl Credentials {
     /// Whether the user has no key and no token.
     pub fn is_empty(&self) -> bool {
-        [&self.revoked_keys, &self.deleted_tokens, &self.service_keys, &self.service_tokens]
-            .iter()
-            .all(|names| names.is_empty())
+        [
+            &self.revoked_keys,
+            &self.deleted_tokens,
+            &self.service_keys,
+            &self.service_tokens,
+            &self.mcp_connections,
+        ]
+        .iter()
+        .all(|names| names.is_empty())
     }
 }

@@ -38,13 +38,15 @@ pub struct PseudonymizeReport {
     pub requests: Option<u64>,
     /// The person's prompts and responses that were erased. Null without `confirm`.
     pub content: Option<u64>,
+    /// The MCP servers for which the person's tokens were deleted. Empty without `confirm`.
+    pub mcp_connections: Vec<String>,
     /// The nodes, regions and segments for which the operation must be repeated.
     pub unreached: Vec<String>,
     /// The nodes that have stopped cleanly. Each changes its logs when it starts, before it shows any of them.
     pub stopped: Vec<String>,
     /// Those of `consumers` that still exist as resources. Their next requests are recorded under the real names.
     pub configured: Vec<String>,
-    /// A sentence for each name that matches nobody.
+    /// A sentence for each name that matches nobody, and for each MCP server that has not revoked its tokens.
     pub warnings: Vec<String>,
     /// The places that the operation never changes.
     pub out_of_scope: Vec<String>,

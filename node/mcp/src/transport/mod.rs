@@ -39,6 +39,8 @@ pub(crate) enum Failure {
     CredentialRejected,
     /// The server wants another token from the client: status 401 or 403, and its `WWW-Authenticate` header.
     Challenge(u16, String),
+    /// The user has not signed in to the server, or not with the scopes that the request needs.
+    SignIn(SignInNeed),
     /// The server does not know the session, so it did not run the request.
     SessionLost,
     Timeout(Duration),
@@ -47,6 +49,17 @@ pub(crate) enum Failure {
     Invalid(String),
     /// The server's error response to `initialize` or to a list request.
     Rejected(Message),
+}
+
+/// What a client lacks for a server at which each user signs in.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum SignInNeed {
+    /// The client is not a person.
+    User,
+    /// The user has not connected, or must do so again.
+    Grant,
+    /// The user's token lacks these scopes.
+    Scope(String),
 }
 
 impl Failure {
@@ -68,6 +81,7 @@ impl Failure {
                 return Refusal::McpChallenge { backend, status, challenge };
             }
             Self::Timeout(timeout) => return Refusal::UpstreamTimeout { backend, timeout },
+            Self::SignIn(_) => "it needs the user to sign in".to_owned(),
             Self::SessionLost => "it does not recognize the session that it just created".to_owned(),
             Self::Status(status) => format!("status {status}"),
             Self::Invalid(reason) => reason,

@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, header};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tollgate_crds::McpTransport;
+use tollgate_oauth::Challenge;
 
-use super::{Failure, HttpClient, Outgoing, header_str, negotiate};
+use super::{Failure, HttpClient, Outgoing, SignInNeed, header_str, negotiate};
 use crate::session::BackendSession;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
@@ -36,6 +37,9 @@ pub(crate) struct Target {
     /// Whether the server authenticates the client by the client's own `Authorization` header.
     #[serde(default)]
     pub(crate) uses_client_token: bool,
+    /// Whether the `Authorization` header has the token from the user's own sign-in at the server.
+    #[serde(default)]
+    pub(crate) uses_grant: bool,
 }
 
 impl Target {
@@ -94,6 +98,11 @@ impl Target {
             needs_bearer.insert(self.key.clone(), ());
         }
         Ok(response)
+    }
+
+    /// The token from the user's own sign-in, if the server gets one.
+    pub(crate) fn grant_token(&self) -> Option<&str> {
+        header_str(&self.headers, header::AUTHORIZATION).filter(|_| self.uses_grant)?.strip_prefix("Bearer ")
     }
 
     /// Returns `Bearer TOKEN` if the gateway's own `Authorization` value is a bare token, without a scheme.
@@ -171,6 +180,11 @@ impl Target {
     /// scopes (MCP, "Authorization"). It is a challenge for the client only if the server got the client's own token. A
     /// 401 for the gateway's credential is `CredentialRejected`.
     fn rejection(&self, response: &Response<PermitBody>) -> Option<Failure> {
+        if self.uses_grant && response.status() == StatusCode::FORBIDDEN {
+            let Challenge { error, scope, .. } = Challenge::read(response.headers());
+            let lacks_scope = error.as_deref() == Some("insufficient_scope");
+            return lacks_scope.then(|| Failure::SignIn(SignInNeed::Scope(scope.unwrap_or_default())));
+        }
         let challenges = response.headers().get_all(header::WWW_AUTHENTICATE).iter();
         let challenge = challenges.filter_map(|value| value.to_str().ok()).collect::<Vec<_>>().join(", ");
         match (response.status().as_u16(), self.uses_client_token) {

@@ -184,6 +184,9 @@ pub enum Refusal {
     /// An MCP server asks the client for another token. `challenge` is its `WWW-Authenticate` header.
     #[error("the MCP server {backend} did not accept your token; sign in to it")]
     McpChallenge { backend: String, status: StatusCode, challenge: String },
+    /// The user must sign in to an MCP server. `response` is a JSON-RPC response that asks for it, if the client can.
+    #[error("{message}")]
+    McpSignIn { message: String, response: Option<Bytes> },
 }
 
 impl From<JsonRpcError> for Refusal {
@@ -348,6 +351,7 @@ impl Refusal {
             Self::EarlyStreamError(_) => "failed_at_once",
             Self::Mcp(_) => "mcp_fault",
             Self::McpForbidden { .. } => "forbidden",
+            Self::McpSignIn { .. } => "mcp_sign_in_needed",
         }
     }
 
@@ -427,6 +431,7 @@ impl Refusal {
             }
             Self::Processor(refusal) => refusal.status_kind_and_retry(),
             Self::McpChallenge { status, .. } => (*status, Kind::Upstream, Never),
+            Self::McpSignIn { .. } => (Code::FAILED_DEPENDENCY, Kind::Permission, Never),
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
             Self::Full(_)
             | Self::JwksUnavailable { .. }

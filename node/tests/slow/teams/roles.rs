@@ -35,6 +35,11 @@ const RULES: &[(&str, Rule)] = &[
     ("POST /auth/logout",           Rule::Public),
     ("POST /auth/start",            Rule::Public),
     ("POST /auth/token",            Rule::Public),
+    ("GET /auth/mcp/connect",       Rule::Public),
+    ("GET /auth/mcp/{namespace}/{name}/callback",    Rule::Public),
+    ("GET /auth/mcp/{namespace}/{name}/client.json", Rule::Public),
+    ("GET /v1/mcp-connections",     ALL), // Everybody gets only their own: see `tools::sign_in`.
+    ("POST /v1/mcp-connections/disconnect", ALL),
     ("GET /",                       ALL),
     ("GET /openapi.json",           ALL),
     ("GET /v1/me",                  ALL),
