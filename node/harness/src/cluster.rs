@@ -88,7 +88,8 @@ impl Cluster {
         cluster
     }
 
-    fn empty(target_voters: usize, manifest: &str) -> Self {
+    /// A cluster to which the caller adds the nodes.
+    pub fn empty(target_voters: usize, manifest: &str) -> Self {
         let manifest = manifest.to_owned();
         let join_address = String::new();
         Self {

@@ -2,6 +2,7 @@
 
 import atexit
 import contextlib
+import functools
 import json
 import os
 import socket
@@ -54,12 +55,17 @@ def until(what: str, look: Callable[[], Any], within_s: int = 120) -> Any:
 class Node:
     """A node that is ready. `join` holds the options with which others join it."""
 
-    def __init__(self, data: Path, *options: Any, **variables: str) -> None:
-        self.listen, self.admin, door = address(), address(), address()
+    def __init__(self, data: Path, *options: Any, admin: str = "", **variables: str) -> None:
+        self.listen, self.admin, door = address(), admin or address(), address()
         self.join = ["--join", door, "--join-token-file", data / "join-token"]
         command = [TOLLGATE, "run", "--data", data, "--node", data.name, "--access-log", "off", *options]
         ports = ["--listen", self.listen, "--admin", self.admin, "--cluster", door]
-        self.process = start(data.name, command + ports, **variables)
+        self.launch = functools.partial(start, data.name, command + ports, **variables)
+        self.restart()
+
+    def restart(self) -> None:
+        """Starts the process, which must not be running."""
+        self.process = self.launch()
         until("a ready node", lambda: HTTP.open(f"http://{self.admin}/readyz"))
 
     def chat(self, model: str, key: str = "none") -> None:

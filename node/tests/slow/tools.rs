@@ -6,6 +6,7 @@ mod fixture;
 mod isolation;
 mod protocol;
 mod recovery;
+mod sign_in;
 mod stdio;
 
 use serde_json::{Value, json};
