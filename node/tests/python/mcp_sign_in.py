@@ -161,10 +161,10 @@ async def stateless_client_connects(node: Node, mia: Person, lena: Person) -> No
     async with client(node, "mia", "auto", elicitation_callback=open_link) as connected:
         assert await tools(connected) == ["connect_code", "connect_wiki"]
         async with connected.listen(tools_list_changed=True) as changes:
-            result = await call(connected, "connect_code")
+            result = await call(connected, "code__whoami")
             await opening[0]
             # On a busy machine, the browser may take longer than the call waits.
-            assert result.startswith("code is connected") or LINK.search(result), result
+            assert result == "mia at code" or LINK.search(result), result
             await asyncio.wait_for(anext(aiter(changes)), TIMEOUT_S)
         assert await tools(connected) == ["code__whoami", "connect_wiki"]
         assert await call(connected, "code__whoami") == "mia at code"

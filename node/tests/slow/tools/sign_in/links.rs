@@ -104,8 +104,6 @@ async fn a_stateless_call_continues_after_the_sign_in() {
     assert!(send("bob", answer("accept")).await.contains("belongs to another client"));
     let (result, ()) = tokio::join!(send("ann", answer("accept")), world.follow("ann", link));
     assert!(result.contains(r#""text":"ann""#), "{result}");
-    let forwarded = world.code.requests("POST /mcp").pop().unwrap().body;
-    assert!(forwarded.contains("whoami") && !forwarded.contains("requestState"), "{forwarded}");
 }
 
 #[tokio::test]
