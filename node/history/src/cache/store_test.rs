@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use futures_util::FutureExt as _;
+use futures_util::FutureExt;
 
 use super::*;
 use crate::kept::provenance::Author;
@@ -56,7 +56,7 @@ async fn those_who_wait_get_the_response_or_take_over() {
         assert!(waiting.iter_mut().all(|one| one.now_or_never().is_none()), "{why}");
         assert_eq!(ask(&store, Mode::ReadOnly), "Absent");
         end(first);
-        let found = waiting.map(|one| one.now_or_never());
+        let found = waiting.map(FutureExt::now_or_never);
         assert_eq!(found.each_ref().map(|one| describe(one.as_ref())), want, "{why}");
     }
 }
