@@ -9,7 +9,7 @@ use super::Loaded;
 use crate::problem::{Problem, ProblemKind};
 use crate::schema::push_key;
 
-/// Returns the paths of the blank fields in an object's `match` and `limitedTo`.
+/// Returns the paths of the blank fields in an object's `match`, `limitedTo` and `userSignIn`.
 pub(super) fn fields(object: &Value) -> Vec<String> {
     let spec = &object["spec"];
     let mut found = Vec::new();
@@ -19,6 +19,11 @@ pub(super) fn fields(object: &Value) -> Vec<String> {
     for (index, key) in spec["apiKeys"].as_array().into_iter().flatten().enumerate() {
         if key.get("limitedTo").is_some() {
             search(key, &format!("spec.apiKeys[{index}]"), "limitedTo", &mut found);
+        }
+    }
+    for (index, server) in spec["backendRefs"].as_array().into_iter().flatten().enumerate() {
+        if server["securityPolicy"].get("userSignIn").is_some_and(Value::is_null) {
+            found.push(format!("spec.backendRefs[{index}].securityPolicy.userSignIn"));
         }
     }
     found

@@ -34,7 +34,7 @@ pub(super) async fn connect(AdminRequest { admin, uri, headers, .. }: AdminReque
     };
     match admin.mcp_grants.begin(&user, &link).await {
         Ok(url) => Page::redirect(url),
-        Err(error) => Page::failure(&logged(error)),
+        Err(error) => Page::failure(&logged(error, admin.mcp_grants.server_name(&link).as_ref())),
     }
 }
 
@@ -55,7 +55,7 @@ async fn finish(
     let [state, code, error, iss] =
         ["state", "code", "error", "iss"].map(|name| parameter(uri.query(), name));
     let callback = Callback { server: server.clone(), state, code, error, iss };
-    admin.mcp_grants.finish(&user, callback).await.map_err(logged)?;
+    admin.mcp_grants.finish(&user, callback).await.map_err(|error| logged(error, Some(&server)))?;
 
     let by = audit::operator(&principal, &headers, client);
     let auditing = Arc::clone(&admin);
@@ -138,9 +138,9 @@ fn record(admin: &Admin, by: String, action: &str, server: &str) {
 }
 
 /// Logs what only an operator can repair.
-fn logged(error: Error) -> ApiError {
-    if matches!(error, Error::Provider(_)) {
-        tracing::warn!(%error, "a user cannot connect to an MCP server");
+fn logged(error: Error, server: Option<&ResourceName>) -> ApiError {
+    if let (Error::Provider(_), Some(server)) = (&error, server) {
+        tracing::warn!(%server, %error, "a user cannot connect to an MCP server");
     }
     api_error(error)
 }

@@ -130,9 +130,22 @@ impl Grants {
             }
             let Some(grant) = deleted else { return Ok(None) };
             let server = self.server(&grant.server_id);
-            let revocation = grant.provider.revoke(Fetcher(server.as_deref()), &grant.tokens).await;
+            let revocation = revoke(&grant, Fetcher(server.as_deref())).await;
             return Ok(Some(Disconnected { server: grant.server_name, revocation }));
         }
         Err(Error::Unavailable("the connection keeps changing; try again".to_owned()))
     }
+}
+
+/// Revokes a grant's tokens and those that it has replaced. Returns the first failure.
+async fn revoke(grant: &Grant, fetcher: Fetcher<'_>) -> Result<(), Error> {
+    let mut revocations = vec![grant.provider.revoke(fetcher, &grant.tokens)];
+    for (provider, tokens) in &grant.replaced.tokens {
+        revocations.push(provider.revoke(fetcher, tokens));
+    }
+    join_all(revocations).await.into_iter().collect::<Result<(), Error>>()?;
+    if grant.replaced.is_incomplete {
+        return Err(Error::Provider("the tokens of the user's oldest sign-ins were not kept".to_owned()));
+    }
+    Ok(())
 }

@@ -100,6 +100,8 @@ impl Grants {
             self.forget_client(&server, &provider.client).await;
         }
         let key = self.key(user, &pending.server_id);
+        self.try_catch_up().await;
+        let replaced = self.read::<Grant>(&key).map_or_default(|(_, earlier)| earlier.into_replaced());
         let grant = Grant {
             server_id: pending.server_id,
             server_name: server.name.name.clone(),
@@ -110,8 +112,8 @@ impl Grants {
             tokens: tokens?,
             is_reusable: false,
             retry_ms: 0,
+            replaced,
         };
-        // An earlier grant is replaced but not revoked, because some providers would end the new one with it.
         let outcome = self.write(key, GrantChange::Put(self.encrypt(&key.associated_data(), &grant))).await?;
         outcome.map_err(|refused| Error::Unavailable(format!("cannot store the connection: {refused}")))?;
 

@@ -11,6 +11,8 @@ pub(crate) const CLAIM_WAIT_MS: u64 = 3 * fetch::TIMEOUT.as_secs() * 1_000;
 const MAX_EARLY_REFRESH_MS: u64 = 5 * 60 * 1_000;
 /// The pause after a refresh has failed without spending the token.
 const RETRY_DELAY_MS: u64 = 2_000;
+/// The room for replaced tokens in a stored grant.
+const MAX_REPLACED_BYTES: usize = 16 << 10;
 
 /// One user's access to one server. It has no `Debug`, so that it cannot be logged.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,6 +31,16 @@ pub(crate) struct Grant {
     pub(crate) is_reusable: bool,
     /// No refresh is tried before this time.
     pub(crate) retry_ms: u64,
+    pub(crate) replaced: Replaced,
+}
+
+/// The tokens of the user's earlier sign-ins. They are revoked only with the grant, because some providers would end the
+/// new tokens together with them.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Replaced {
+    pub(crate) tokens: Vec<(Provider, Tokens)>,
+    /// Whether the oldest have been dropped for lack of room.
+    pub(crate) is_incomplete: bool,
 }
 
 /// The provider that has issued a grant. The grant's tokens go to no other, whatever the server names later.
@@ -120,12 +132,24 @@ impl Grant {
     }
 
     /// The grant after a refresh that may have spent the token. The access token serves until it expires.
-    pub(crate) fn possibly_spent(mut self, now_ms: u64) -> Self {
-        if self.is_reusable {
-            return self.postponed(now_ms);
-        }
+    pub(crate) fn possibly_spent(self, now_ms: u64) -> Self {
+        if self.is_reusable { self.postponed(now_ms) } else { self.without_refresh_token() }
+    }
+
+    pub(crate) fn without_refresh_token(mut self) -> Self {
         self.tokens.refresh = None;
         self
+    }
+
+    /// What a grant that replaces this one keeps of it.
+    pub(crate) fn into_replaced(self) -> Replaced {
+        let Self { provider, tokens, mut replaced, .. } = self;
+        replaced.tokens.push((provider, tokens));
+        while serde_json::to_vec(&replaced).is_ok_and(|json| json.len() > MAX_REPLACED_BYTES) {
+            replaced.tokens.remove(0);
+            replaced.is_incomplete = true;
+        }
+        replaced
     }
 }
 
@@ -154,7 +178,18 @@ mod tests {
             tokens,
             is_reusable: false,
             retry_ms: 0,
+            replaced: Replaced::default(),
         }
+    }
+
+    #[test]
+    fn replaced_tokens_are_bounded_and_a_loss_is_remembered() {
+        let after = |count| {
+            (0..count).fold(Replaced::default(), |replaced, _| Grant { replaced, ..grant() }.into_replaced())
+        };
+        let [few, many] = [3, 200].map(after);
+        assert_eq!((few.tokens.len(), few.is_incomplete), (3, false));
+        assert!(many.tokens.len() < 200 && many.is_incomplete);
     }
 
     #[test]

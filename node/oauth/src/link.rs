@@ -3,6 +3,7 @@
 //! A link authenticates nobody. It carries a keyed hash of its user, which must match the user who is signed in in the
 //! browser. Otherwise somebody could pass their link on, and get the account of whoever opens it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
@@ -30,8 +31,11 @@ pub struct Link {
 }
 
 /// Identifies a server, whichever routes have it. A grant is valid only as long as none of these settings change.
-pub fn server_id(UserSignIn { name, resource, issuer, client_id, .. }: &UserSignIn) -> String {
-    let identity = serde_json::json!([name.to_string(), resource, issuer, client_id]).to_string();
+pub fn server_id(server: &UserSignIn) -> String {
+    let UserSignIn { name, address, resource, issuer, client_id, scopes, .. } = server;
+    let scopes: Option<BTreeSet<&String>> = scopes.as_ref().map(|scopes| scopes.iter().collect());
+    let identity =
+        serde_json::json!([name.to_string(), address, resource, issuer, client_id, scopes]).to_string();
     hex::encode(&digest(&SHA256, identity.as_bytes()).as_ref()[..12])
 }
 
@@ -100,6 +104,11 @@ impl Grants {
             )));
         }
         self.server(&link.server).ok_or_else(unknown_server)
+    }
+
+    /// The name of a link's server, for logs.
+    pub fn server_name(&self, link: &Link) -> Option<ResourceName> {
+        self.server(&link.server).map(|server| server.name.clone())
     }
 
     fn tag(&self, user: &User, server_id: &str, scope: &str) -> String {

@@ -1,8 +1,10 @@
 //! The OAuth requests to a provider, and what their failures mean for the token that was sent.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::StatusCode;
+use http::{StatusCode, header};
 use oauth2::basic::{BasicClient, BasicRequestTokenError, BasicTokenResponse};
 use oauth2::{
     AccessToken, AsyncHttpClient, AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken,
@@ -20,6 +22,8 @@ use crate::grant::{Provider, Tokens};
 
 /// The max size of the two tokens together. It leaves room in a stored grant for the rest.
 const MAX_TOKEN_BYTES: usize = 20 << 10;
+/// The error codes of a provider that has not looked at the token: of RFC 6749, of RFC 8628, and Slack's.
+const BUSY_CODES: [&str; 3] = ["temporarily_unavailable", "slow_down", "ratelimited"];
 
 /// Why a provider has issued no tokens.
 #[derive(Debug, thiserror::Error)]
@@ -41,9 +45,11 @@ impl TokenError {
         matches!(self, Self::Refused(code) if ["invalid_grant", "bad_refresh_token", "invalid_refresh_token"].contains(&&**code))
     }
 
-    /// Whether the provider does not accept the gateway as a client.
+    /// Whether the provider does not accept the gateway as a client. The last two codes are GitHub's and Slack's.
     pub(crate) fn rejects_client(&self) -> bool {
-        matches!(self, Self::Refused(code) if ["invalid_client", "unauthorized_client"].contains(&&**code))
+        let codes =
+            ["invalid_client", "unauthorized_client", "incorrect_client_credentials", "bad_client_secret"];
+        matches!(self, Self::Refused(code) if codes.contains(&&**code))
     }
 }
 
@@ -131,7 +137,10 @@ impl Provider {
             return Err(Error::Provider("the provider offers no revocation".to_owned()));
         };
         // The library accepts only HTTPS, even for a configured address. `Endpoint` uses the URL as it was.
-        let mut url = fetcher.check(endpoint)?;
+        let mut url = fetcher.check(endpoint).map_err(|error| match fetcher.0 {
+            Some(_) => error.into(),
+            None => Error::Provider("its address is private, and no route has the server anymore".to_owned()),
+        })?;
         url.set_scheme("https").expect("an HTTP URL can have this scheme");
         let client = self.oauth_client(fetcher).set_revocation_url(RevocationUrl::from_url(url));
         let revoke = async |token: StandardRevocableToken| {
@@ -180,28 +189,45 @@ impl<'c> AsyncHttpClient<'c> for Endpoint {
     fn call(&'c self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {
             let response = Fetcher(self.server.as_ref()).send(&self.url, request.map(Bytes::from)).await?;
-            check_response(response.status(), response.body())?;
-            Ok(response.map(Vec::from))
+            let has_retry_after = response.headers().contains_key(header::RETRY_AFTER);
+            check_response(response.status(), has_retry_after, response.body())?;
+            Ok(response.map(|body| standardize(&body)))
         })
     }
 }
 
-fn check_response(status: StatusCode, body: &[u8]) -> Result<(), TokenError> {
+fn check_response(status: StatusCode, has_retry_after: bool, body: &[u8]) -> Result<(), TokenError> {
     let reason = || format!("the provider responded with status {status}");
-    if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+    // Some providers, such as GitHub and Slack, send their errors with status 200.
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let code = body["error"].as_str().filter(|_| body["access_token"].is_null());
+    // A bare 503 may come from a proxy that has lost the provider's response.
+    let is_deferred = status == StatusCode::TOO_MANY_REQUESTS
+        || (status == StatusCode::SERVICE_UNAVAILABLE && has_retry_after)
+        || code.is_some_and(|code| BUSY_CODES.contains(&code));
+    if is_deferred {
         return Err(TokenError::Unprocessed(reason()));
     }
     if status.is_server_error() {
         return Err(TokenError::Unknown(reason()));
     }
-    // Some providers, such as GitHub and Slack, send their errors with status 200.
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    if let Some(code) = body["error"].as_str()
-        && body["access_token"].is_null()
-    {
+    if let Some(code) = code {
         return Err(TokenError::Refused(error_code(code)));
     }
     if status.is_success() { Ok(()) } else { Err(TokenError::Unprocessed(reason())) }
+}
+
+/// Repairs a token response that deviates from RFC 6749, section 5.1, because a rejected one would lose its tokens.
+fn standardize(body: &[u8]) -> Vec<u8> {
+    let Ok(Value::Object(mut fields)) = serde_json::from_slice(body) else { return body.to_vec() };
+    fields.remove("scope");
+    fields.insert("token_type".to_owned(), "Bearer".into());
+    let stated = fields.remove("expires_in").unwrap_or_default();
+    let seconds = stated.as_f64().or_else(|| stated.as_str()?.parse().ok());
+    if let Some(lifetime) = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) {
+        fields.insert("expires_in".to_owned(), lifetime.as_secs().into());
+    }
+    Value::Object(fields).to_string().into_bytes()
 }
 
 fn read_tokens(
@@ -244,13 +270,32 @@ mod tests {
             (400, r#"{"error": "token R-123 is bad"}"#,     r#"Err(Refused("an unknown error"))"#),
             (403, "<html>",                                 "Err(Unprocessed"),
             (429, r#"{"error": "invalid_grant"}"#,          "Err(Unprocessed"),
-            (503, "",                                       "Err(Unprocessed"),
+            (503, r#"{"error": "temporarily_unavailable"}"#, "Err(Unprocessed"),
+            (503, "",                                       "Err(Unknown"),
             (500, r#"{"error": "server_error"}"#,           "Err(Unknown"),
             (504, "",                                       "Err(Unknown"),
         ];
         for (status, body, expected) in rows {
-            let result = format!("{:?}", check_response(status.try_into().unwrap(), body.as_bytes()));
+            let result = format!("{:?}", check_response(status.try_into().unwrap(), false, body.as_bytes()));
             assert!(result.starts_with(expected), "{status} {body}: {result}");
+        }
+        let announced = check_response(StatusCode::SERVICE_UNAVAILABLE, true, b"");
+        assert!(matches!(announced, Err(TokenError::Unprocessed(_))));
+    }
+
+    #[test]
+    fn a_nonstandard_token_response_is_read() {
+        #[rustfmt::skip]
+        let rows = [
+            (r#""token_type": "bearer", "expires_in": 60"#, Some(60_000)),
+            (r#""expires_in": "60""#,                       Some(60_000)),
+            (r#""expires_in": 59.5, "scope": ["read"]"#,    Some(59_000)),
+            (r#""expires_in": -1"#,                         None),
+        ];
+        for (fields, lifetime_ms) in rows {
+            let body = standardize(format!(r#"{{"access_token": "a", {fields}}}"#).as_bytes());
+            let tokens = read_tokens(Ok(serde_json::from_slice(&body).unwrap()), 0).unwrap();
+            assert_eq!((tokens.access.as_str(), tokens.lifetime_ms), ("a", lifetime_ms), "{fields}");
         }
     }
 }

@@ -83,9 +83,10 @@ impl Grants {
                 Step::Refresh => self.start_refresh(key, stored.version, server),
                 Step::Wait => {}
                 Step::TryLater => {
-                    return Err(Error::Provider(
-                        "its sign-in service did not refresh your token; try again".to_owned(),
-                    ));
+                    let link = self.link(user, server, None)?;
+                    return Err(Error::Provider(format!(
+                        "its sign-in service did not refresh your token; try again, or connect anew: {link}"
+                    )));
                 }
                 Step::Reconnect => return Err(Error::NotConnected),
             }
@@ -167,6 +168,11 @@ impl Grants {
                     self.forget_client(server, &grant.provider.client).await;
                 }
                 return self.commit(key, GrantChange::Delete { version }).await.map(drop);
+            }
+            // Providers have many codes for a token that they no longer accept.
+            Err(error @ TokenError::Refused(_)) if !error.rejects_client() => {
+                count("ended");
+                grant.without_refresh_token()
             }
             Err(TokenError::Refused(_) | TokenError::Unprocessed(_)) => {
                 count("postponed");

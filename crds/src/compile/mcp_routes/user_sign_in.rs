@@ -49,6 +49,7 @@ pub(super) fn read(
     // A Service's endpoints are pods, whose addresses change.
     let is_backend = reference.kind.as_deref() == Some("Backend");
     let derived = if is_backend { url_of(backend, &server.path) } else { None };
+    let address = derived.clone().unwrap_or_else(|| format!("{}{}", backend.name, server.path));
     let Some(resource) = resource.clone().or(derived).filter(|url| is_base_url(url)) else {
         let value = excerpt(resource.as_deref().unwrap_or_default());
         return Err(FieldError::new(format!("{PATH}.resource"), value, "the server's URL, without a query"));
@@ -57,6 +58,7 @@ pub(super) fn read(
         name: ResourceName::new(&*backend.name.namespace, &*server.name),
         backend: Arc::clone(backend),
         path: server.path.clone(),
+        address,
         resource,
         omits_resource: *omit_resource,
         issuer: issuer.clone(),
@@ -106,9 +108,10 @@ fn read_secret(
     reference: &SecretReference,
 ) -> Result<Sensitive, FieldError> {
     let from = Referrer::new(AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
-    let secret = certificates::secret(index, from, reference);
-    let text = secret.and_then(|secret| certificates::text(secret, "clientSecret", &mut Vec::new()));
-    text.map_err(|expected| {
-        FieldError::new(format!("{PATH}.clientSecretRef"), excerpt(&reference.name), expected)
+    let path = format!("{PATH}.clientSecretRef");
+    let secret = certificates::secret(index, from, reference)
+        .map_err(|expected| FieldError::new(path.clone(), excerpt(&reference.name), expected))?;
+    certificates::text(secret, "clientSecret", &mut Vec::new()).map_err(|_| {
+        FieldError::new(path, excerpt(&reference.name), "a Secret with a value under the key clientSecret")
     })
 }

@@ -122,6 +122,8 @@ pub struct UserSignIn {
     pub backend: Arc<Backend>,
     /// The HTTP path of the server's MCP endpoint.
     pub path: String,
+    /// Where users' tokens are sent: a Backend's URL, or a Service's name, port and path.
+    pub address: String,
     /// The server's canonical URL.
     pub resource: String,
     /// Whether OAuth requests leave out the `resource` parameter.

@@ -20,7 +20,7 @@ use super::ciphertext::Ciphertext;
 use super::refused::{Refused, check_size};
 
 /// The max size of one grant. Its two tokens can be JWTs of several kilobytes each.
-pub const MAX_GRANT_BYTES: usize = 32 << 10;
+pub const MAX_GRANT_BYTES: usize = 48 << 10;
 /// The max number of grants of one owner, so that no user fills the store.
 pub const MAX_GRANTS_PER_OWNER: usize = 100;
 /// No grant is added once all grants have this size. Refreshes still succeed.

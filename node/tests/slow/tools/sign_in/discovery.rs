@@ -122,4 +122,7 @@ async fn incomplete_settings_are_problems() {
         let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
         assert!(code == 1 && output.contains(expected), "{new}: {output}");
     }
+    std::fs::write(&file, world.manifest.replace("userSignIn: {}", "userSignIn: null")).unwrap();
+    let (code, output) = Process::run(&["validate", "-f", file.to_str().unwrap()], &[]).await;
+    assert!(code == 0 && output.contains("securityPolicy.userSignIn"), "{output}");
 }

@@ -1,10 +1,13 @@
 //! What ends a grant, and what must not.
 
-use serde_json::{Value, json};
-use tollgate_harness::gateway::Settings;
-use tollgate_harness::{Gateway, Process};
+use std::sync::Arc;
 
-use super::mock::MARK;
+use serde_json::{Value, json};
+use tokio::sync::SetOnce;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::{Gateway, Process, until};
+
+use super::mock::{MARK, Mock};
 use super::{ADMIN, World, link_in, whoami};
 use crate::tools::fixture::{SESSIONS, User};
 
@@ -41,6 +44,59 @@ async fn offboarding_and_erasure_delete_and_revoke_only_that_users_grant() {
     let result = erase("bob@example.com", true).await;
     assert!(result["warnings"].to_string().contains("not revoked"), "{result}");
     link_in(&whoami(&bob).await);
+}
+
+#[tokio::test]
+async fn a_disconnect_revokes_earlier_sign_ins_and_a_refresh_that_is_under_way() {
+    let world = World::start(1).await;
+    let bob = world.connect("bob").await;
+    world.connect("ann").await;
+    world.connect("ann").await;
+    let ann = world.connect("ann").await;
+    let gate = Arc::new(SetOnce::new());
+    world.code.state().refresh_gate = Some(Arc::clone(&gate));
+    world.code.expire("ann");
+    let disconnect = async {
+        until("the refresh", async || (world.code.refreshes().len() == 1).then_some(())).await;
+        let request = json!({"id": world.connection("ann").await["id"]});
+        let result =
+            world.send(&world.session("ann").await, "/v1/mcp-connections/disconnect", &request).await;
+        assert_eq!(result.expect(200).json()["warnings"], json!([]));
+        gate.set(()).unwrap();
+    };
+    let (refusal, ()) = tokio::join!(whoami(&ann), disconnect);
+    link_in(&refusal);
+    until("the revocations", async || (world.code.accounts() == ["bob".to_owned()].into()).then_some(()))
+        .await;
+    assert_eq!(whoami(&bob).await, "bob");
+}
+
+#[tokio::test]
+async fn a_grant_serves_only_its_own_address_and_scopes() {
+    let code = Mock::start().await;
+    let elsewhere = Mock::start().await;
+    let settings = format!("resource: '{}/mcp', scopes: [read, write]", code.url);
+    let world = World::with(1, code, &settings, "").await;
+    let ann = world.connect("ann").await;
+    let node = world.node();
+    let port = |mock: &Mock| format!("port: {}", mock.url.rsplit(':').next().unwrap());
+    let edits = [
+        (port(&world.code), port(&elsewhere)),
+        ("scopes: [read, write]".to_owned(), "scopes: [read]".to_owned()),
+    ];
+    for (old, new) in edits {
+        for (manifest, is_connected) in [
+            (world.manifest.replace(&old, &new), false),
+            (world.manifest.replace("[read, write]", "[write, read]"), true),
+        ] {
+            let next = node.directory.path().join("next.txt");
+            std::fs::write(&next, manifest).unwrap();
+            std::fs::rename(next, node.file()).unwrap();
+            let expected = if is_connected { "ann" } else { "open this link" };
+            until(expected, async || whoami(&ann).await.contains(expected).then_some(())).await;
+        }
+    }
+    assert_eq!(elsewhere.state().requests.len(), 0);
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
+use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 use tollgate_harness::stub::{self, StubRequest};
 
@@ -32,6 +33,8 @@ pub(super) struct State {
     pub(super) lifetime_s: u64,
     /// Replaces the response to a refresh. With the status 0, there is no response.
     pub(super) refresh_failure: Option<(u16, &'static str)>,
+    /// Holds the responses to refreshes back until it is set.
+    pub(super) refresh_gate: Option<Arc<SetOnce<()>>>,
     /// The valid access tokens.
     pub(super) access: BTreeMap<String, Account>,
     /// The valid refresh tokens.
@@ -68,6 +71,7 @@ impl Mock {
             let mut unanswered = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {
                 let Some(request) = stub::read(&mut stream, address).await else { continue };
+                let gate = request.field("refresh_token").and_then(|_| shared.lock().refresh_gate.clone());
                 let Reply(status, challenge, body) = shared.lock().respond(request);
                 if status == 0 {
                     unanswered.push(stream);
@@ -79,7 +83,12 @@ impl Mock {
                      content-length: {}\r\nconnection: close\r\n\r\n{body}",
                     body.len()
                 );
-                let _peer_may_disconnect = stream.write_all(response.as_bytes()).await;
+                tokio::spawn(async move {
+                    if let Some(gate) = gate {
+                        gate.wait().await;
+                    }
+                    let _peer_may_disconnect = stream.write_all(response.as_bytes()).await;
+                });
             }
         });
         Self { url, state, serving }

@@ -76,7 +76,9 @@ async fn a_failed_refresh_ends_a_grant_only_if_its_token_may_be_spent() {
     let rows = [
         // status, error,                 keeps the grant
         (503, "temporarily_unavailable",  true),
+        (503, "",                         false),
         (500, "server_error",             false),
+        (400, "token_expired",            false),
         (400, "invalid_grant",            false),
         (401, "invalid_client",           false),
     ];
@@ -102,7 +104,7 @@ async fn a_failed_refresh_ends_a_grant_only_if_its_token_may_be_spent() {
     assert_eq!(world.code.requests("POST /register").len(), 2, "the rejected client is replaced");
     assert!(!world.node().process.output().contains(MARK));
     let metrics = world.admin("/metrics", &Value::Null).await;
-    assert!(metrics.text().contains("tollgate_mcp_token_refreshes_total{outcome=\"ended\"} 2"));
+    assert!(metrics.text().contains("tollgate_mcp_token_refreshes_total{outcome=\"ended\"} 3"));
 }
 
 #[tokio::test]
