@@ -135,6 +135,8 @@ pub struct RequestContext {
     pub pending_check: Option<Arc<PendingCheck>>,
     /// The model that the client requested.
     pub original_model: String,
+    /// The model that the client wrote, if an external processor has replaced it in `original_model`.
+    pub client_model: Option<Box<str>>,
     /// The model that was sent to the backend, if it differs.
     request_model: Option<String>,
     pub response_model: Option<String>,
@@ -370,6 +372,7 @@ impl RequestContext {
             cache: None,
             pending_check: None,
             original_model: String::new(),
+            client_model: None,
             request_model: None,
             response_model: None,
             rule: None,

@@ -86,6 +86,7 @@ fn write_routing(line: &mut Line<'_>, context: &RequestContext) {
         line.field("mcp_method", info.method.as_str());
     }
     if !context.original_model.is_empty() {
+        line.optional("client_model", context.client_model.as_deref());
         line.field("original_model", context.original_model.as_str());
         line.field("request_model", context.request_model());
         line.field("streamed", &context.streamed);

@@ -115,6 +115,8 @@ pub struct Upstream {
     pub capabilities: Arc<Capabilities>,
     /// Until this time, the backend is assumed to support only the chat completions part of the OpenAI API.
     chat_only_until_ms: AtomicU64,
+    /// Until this time, an external processor's other backends are tried before this one.
+    silent_until_ms: AtomicU64,
 }
 
 /// One address of a backend.

@@ -116,6 +116,7 @@ impl Reload<'_> {
             auth,
             capabilities,
             chat_only_until_ms: AtomicU64::new(0),
+            silent_until_ms: AtomicU64::new(0),
         })
     }
 

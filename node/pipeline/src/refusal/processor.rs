@@ -13,11 +13,11 @@ pub enum ProcessorRefusal {
     /// The processor's *immediate response*, which may be a success.
     #[error("an external processor responded with status {}", .0.status())]
     Responded(Response<Bytes>),
-    /// The reason is in the node's log.
+    /// Only the logs get the `cause`.
     #[error("an external processor failed")]
-    Failed { status: StatusCode },
+    Failed { status: StatusCode, cause: String },
     #[error("an external processor did not respond in time")]
-    TimedOut,
+    TimedOut { cause: String },
     /// `what` is a kind of call, in the plural.
     #[error(
         "the external processor of EnvoyExtensionPolicy {policy} must see this request, but cannot get {what}"
@@ -49,10 +49,17 @@ impl Refusal {
 }
 
 impl ProcessorRefusal {
+    pub(super) fn logged_message(&self) -> String {
+        match self {
+            Self::Failed { cause, .. } | Self::TimedOut { cause } => cause.clone(),
+            Self::Responded(_) | Self::Unsupported { .. } | Self::Forbidden { .. } => self.to_string(),
+        }
+    }
+
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Responded(_) => "ext_proc_response",
-            Self::Failed { .. } | Self::TimedOut => "ext_proc_failed",
+            Self::Failed { .. } | Self::TimedOut { .. } => "ext_proc_failed",
             Self::Unsupported { .. } => "ext_proc_unsupported",
             Self::Forbidden { .. } => "barred",
         }
@@ -66,8 +73,8 @@ impl ProcessorRefusal {
                 let status = if is_error { response.status() } else { StatusCode::BAD_GATEWAY };
                 (status, ErrorKind::from_status(status), Retry::ByStatus)
             }
-            Self::Failed { status } => (*status, ErrorKind::from_status(*status), Retry::ByStatus),
-            Self::TimedOut => (StatusCode::GATEWAY_TIMEOUT, ErrorKind::Timeout, Retry::ByStatus),
+            Self::Failed { status, .. } => (*status, ErrorKind::from_status(*status), Retry::ByStatus),
+            Self::TimedOut { .. } => (StatusCode::GATEWAY_TIMEOUT, ErrorKind::Timeout, Retry::ByStatus),
             Self::Unsupported { .. } | Self::Forbidden { .. } => {
                 (StatusCode::FORBIDDEN, ErrorKind::Permission, Retry::Never)
             }

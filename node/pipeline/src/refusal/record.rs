@@ -65,6 +65,9 @@ impl Refusal {
         if matches!(self, Self::EarlyStreamError(_)) {
             return "the backend reported an error".to_owned();
         }
+        if let Self::Processor(refusal) = self {
+            return refusal.logged_message();
+        }
         let message = self.to_string();
         // The JSON parser quotes the unexpected value in its errors, as in `invalid type: string "abc"`.
         if matches!(self, Self::Malformed(_) | Self::Untranslatable(_) | Self::InvalidResponse { .. })

@@ -10,7 +10,7 @@ use super::server::{Processor, REQUESTS, change, pass, policy, respond, set_fiel
 use super::{ON_AUTO, ON_GATEWAY, Site, chat, route};
 use crate::every_route::socket::{RESPONSES, Socket};
 use crate::every_route::upstream::Upstream;
-use crate::every_route::{consumer, post, resource, routes, signed};
+use crate::every_route::{backend, consumer, post, resource, routes, signed};
 
 async fn picker_of(model: &'static str) -> Processor {
     Processor::start(move |message| Some(set_fields(message, &[("model", model)]))).await
@@ -26,7 +26,8 @@ async fn the_chosen_model_is_authorized_and_paid_for() {
     let response = site.send("ann", TestRequest::chat("auto")).await.expect(200);
     assert_eq!(response.header("x-tollgate-cost-usd").map(str::parse), Some(Ok(5.0)));
     let line = site.gateway.logged(&response).await;
-    assert_eq!(json!([line["original_model"], line["route"]]), json!(["large", "default/large"]));
+    let logged = json!([line["client_model"], line["original_model"], line["route"]]);
+    assert_eq!(logged, json!(["auto", "large", "default/large"]));
     assert_eq!(picker.take_received().len(), 2, "the headers and the body, once");
 
     site.send("ann", TestRequest::messages("auto").streamed()).await.expect(200);
@@ -203,10 +204,32 @@ async fn a_failure_refuses_the_request_unless_the_processor_fails_open() {
         let response = site.send("ann", TestRequest::chat(name)).await.expect(status);
         let line = site.gateway.logged(&response).await.to_string();
         assert_eq!(line.contains("ext_proc_failed"), status != 200, "{line}");
+        if status != 200 {
+            let cause = format!("processor default/{name}/0 failed, because");
+            until("the cause in the request log", async || {
+                site.gateway.admin_json("/v1/requests").await.to_string().contains(&cause).then_some(())
+            })
+            .await;
+            assert!(!response.text().contains("because"), "{response:?}");
+        }
         let counted = format!("tollgate_processor_failures_total{{processor=\"default/{name}/0\"}} 1\n");
         assert!(site.gateway.metrics().await.contains(&counted), "{name}");
     }
     assert_eq!(site.provider.request_count("small").await, 2);
+}
+
+#[tokio::test]
+async fn a_backend_that_hangs_yields_to_the_next() {
+    let silent = Processor::start(|_| None).await;
+    let picker = picker_of("large").await;
+    let second = "name: pick}, {group: gateway.envoyproxy.io, kind: Backend, name: second}]";
+    let settings = format!("{REQUESTS}, messageTimeout: 3s");
+    let both = policy("pick", ON_AUTO, silent.address, &settings).replacen("name: pick}]", second, 1);
+    let site = Site::start(&(both + &backend("second", picker.address))).await;
+    for status in [504, 200, 200] {
+        site.send("ann", TestRequest::chat("auto")).await.expect(status);
+    }
+    assert_eq!((silent.take_received().len(), site.provider.request_count("large").await), (1, 2));
 }
 
 #[tokio::test]

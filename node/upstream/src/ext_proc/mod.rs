@@ -4,6 +4,7 @@
 mod frames;
 pub mod messages;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,13 +26,28 @@ pub use frames::{MAX_OVERHEAD_BYTES, decode, encode};
 const QUEUED_CHUNKS: usize = 2;
 /// The max wait for a processor to close a finished stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a backend that has let a message time out is the last choice.
+/// Larger: it stays unused after it has recovered. Smaller: more requests wait for one that hangs.
+const SILENT_MS: u64 = 10_000;
 
-/// An open stream. Errors are texts for the operator.
+/// An open stream. Errors are texts for the operator, in which only the part after a colon may have addresses.
 pub struct ProcessorStream {
     sender: mpsc::Sender<Option<Bytes>>,
     /// `None` once the processor has ended the stream.
     replies: Option<(Incoming, StreamPermit)>,
     frames: Frames,
+}
+
+impl Upstream {
+    /// Records that this backend of an external processor has let a message time out.
+    pub fn mark_silent(&self, now_ms: u64) {
+        self.silent_until_ms.store(now_ms + SILENT_MS, Ordering::Relaxed);
+    }
+
+    /// Whether it has done so recently.
+    pub fn is_silent(&self, now_ms: u64) -> bool {
+        self.silent_until_ms.load(Ordering::Relaxed) > now_ms
+    }
 }
 
 impl ProcessorStream {
@@ -148,7 +164,10 @@ fn check_status(trailers: &HeaderMap) -> Result<(), String> {
     let status = trailers.get("grpc-status").and_then(|value| value.to_str().ok()?.parse::<u8>().ok());
     match status {
         Some(0) => Ok(()),
-        Some(code) => Err(format!("it ended the stream with gRPC status {code}")),
+        Some(code) => Err(format!(
+            "it ended the stream with gRPC status {code} ({:?})",
+            tonic::Code::from(i32::from(code))
+        )),
         None => Err("it ended the stream without a gRPC status".to_owned()),
     }
 }

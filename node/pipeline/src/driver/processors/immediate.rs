@@ -45,6 +45,9 @@ async fn check(
     let (head, body) = steps.apply(Ok(response)).await?.into_inner().into_parts();
     Ok(match body.collect().await {
         Ok(body) => ProcessorRefusal::Responded(Response::from_parts(head, body.to_bytes())),
-        Err(_) => ProcessorRefusal::Failed { status: StatusCode::BAD_GATEWAY },
+        Err(_) => ProcessorRefusal::Failed {
+            status: StatusCode::BAD_GATEWAY,
+            cause: "a guardrail aborted an external processor's response".to_owned(),
+        },
     })
 }

@@ -50,7 +50,10 @@ impl Passage<'_> {
         let model = self.read_result(policy, endpoint, view).await?;
         self.restore_credentials();
         self.call.choose_model(&model)?;
-        context.original_model = model;
+        let replaced = std::mem::replace(&mut context.original_model, model);
+        if replaced != context.original_model {
+            context.client_model.get_or_insert(replaced.into());
+        }
         context.streamed = self.call.peek.stream;
         self.identify_again(policy, context).await
     }

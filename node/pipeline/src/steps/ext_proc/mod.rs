@@ -48,6 +48,8 @@ pub(crate) struct Session {
     processor: Arc<Processor>,
     /// The processor's backends that the caller's content may go to.
     backends: Vec<Arc<Backend>>,
+    /// The one of them that was tried last.
+    backend: Option<Arc<Backend>>,
     /// What the processor has yet to be sent. It is nothing once the stream has ended.
     mode: ProcessingMode,
     /// `None` before the first message, and after the end.
@@ -97,6 +99,7 @@ impl Session {
             config: Arc::clone(ingress.config),
             processor: Arc::clone(processor),
             backends,
+            backend: None,
             mode: processor.mode,
             stream: None,
             memory: call.memory.sibling(),
@@ -132,8 +135,12 @@ impl Session {
             NoReply::Refused(refusal) => return Err(refusal),
             NoReply::Failed(reason) => self.failure(&reason),
             NoReply::TimedOut => {
-                record_failure(&self.processor, "it did not reply within its messageTimeout");
-                ProcessorRefusal::TimedOut.into()
+                let backend = self.backend.as_ref();
+                if let Some(upstream) = backend.and_then(|backend| self.config.upstreams.get(&backend.name)) {
+                    upstream.mark_silent(self.gateway.elapsed_ms());
+                }
+                let cause = record_failure(&self.processor, "it did not reply within its messageTimeout");
+                ProcessorRefusal::TimedOut { cause }.into()
             }
         };
         if self.processor.fails_open { Ok(None) } else { Err(refusal) }
@@ -189,8 +196,17 @@ impl Session {
         }
 
         let mut result = Err("its configuration is invalid".to_owned());
-        for upstream in self.backends.iter().filter_map(|backend| self.config.upstreams.get(&backend.name)) {
-            result = ProcessorStream::open(upstream, self.gateway.elapsed_ms(), &message).await;
+        let now_ms = self.gateway.elapsed_ms();
+        let upstreams = &self.config.upstreams;
+        let mut choices: Vec<_> = self
+            .backends
+            .iter()
+            .filter_map(|backend| Some((backend, upstreams.get(&backend.name)?)))
+            .collect();
+        choices.sort_by_cached_key(|(_, upstream)| upstream.is_silent(now_ms));
+        for (backend, upstream) in choices {
+            self.backend = Some(Arc::clone(backend));
+            result = ProcessorStream::open(upstream, now_ms, &message).await;
             if result.is_ok() {
                 break;
             }
@@ -306,11 +322,12 @@ impl Session {
 
 /// Records that `processor` has failed, and returns the client's error.
 pub(crate) fn failure(processor: &Processor, reason: &str) -> Refusal {
-    record_failure(processor, reason);
-    ProcessorRefusal::Failed { status: processor.error_status }.into()
+    ProcessorRefusal::Failed { status: processor.error_status, cause: record_failure(processor, reason) }
+        .into()
 }
 
-fn record_failure(processor: &Processor, reason: &str) {
+/// Counts and logs a failure. Returns its cause for the request log, which gets no addresses.
+fn record_failure(processor: &Processor, reason: &str) -> String {
     static WARNINGS: LazyLock<Throttle> = LazyLock::new(Throttle::default);
     let name = &processor.name;
     metrics::counter!(PROCESSOR_FAILURES, "processor" => name.clone()).increment(1);
@@ -319,6 +336,8 @@ fn record_failure(processor: &Processor, reason: &str) {
     } else {
         tracing::debug!(processor = name, "an external processor failed: {reason}");
     }
+    let summary = reason.split_once(": ").map_or(reason, |(summary, _details)| summary);
+    format!("the external processor {name} failed, because {summary}")
 }
 
 const fn encode_mode(mode: BodyMode) -> i32 {
