@@ -51,6 +51,8 @@ pub struct ResponseStats {
     pub passes_failed_stops: bool,
     /// The response has such a finish reason, and the client got it as it is.
     pub has_failed_stop: bool,
+    /// An event or the body could not be parsed, and the client got it as it is.
+    pub has_unparsed_part: bool,
     /// The first error that the upstream reported.
     pub failure: Option<Box<ApiError>>,
 }
@@ -86,6 +88,7 @@ impl ResponseStats {
 
     /// Counts all bytes of an unparsable event as output, so that unusual formats cannot bypass metering.
     pub(crate) fn record_unparsed(&mut self, data: &[u8]) {
+        self.has_unparsed_part = true;
         self.record_output(data.len() as u64);
     }
 

@@ -90,7 +90,8 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
         Err(Category::Eof) => {
             Err(Malformed::new(format!("the upstream's response is truncated after {} bytes", body.len())))
         }
-        Ok(()) | Err(Category::Data | Category::Syntax | Category::Io) => {
+        result @ (Ok(()) | Err(Category::Data | Category::Syntax | Category::Io)) => {
+            stats.has_unparsed_part |= result.is_err();
             stats.complete = true;
             Ok(())
         }

@@ -113,9 +113,10 @@ struct WriteFailed;
 /// Updates the quota state's budgets after each configuration change, while this node is the leader.
 pub async fn reconcile(config: Config, member: Arc<Member>) {
     let mut reconciler: Option<Reconciler> = None;
+    let mut revisions = config.revisions();
     loop {
         tokio::select! {
-            () = config.published.notified() => {}
+            Ok(()) = revisions.changed() => {}
             () = next_tick(POLL_INTERVAL) => {}
         }
         // Revision 0 is the empty configuration before the first load.

@@ -64,7 +64,7 @@ use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
-use tokio::sync::Notify;
+use tokio::sync::watch::{Receiver, Sender};
 use tollgate_crds::{Candidate, Problem, ResourceName, Snapshot};
 use tollgate_crds::{Consumer, KeyRecord};
 use tollgate_upstream::Upstream;
@@ -134,8 +134,7 @@ impl ActiveConfig {
 #[derive(Clone)]
 pub struct Config {
     active: Arc<ArcSwap<ActiveConfig>>,
-    /// Wakes the task that updates the quota state's budgets.
-    published: Arc<Notify>,
+    published: Sender<()>,
     /// The API keys that are disabled in every revision, although the store still has them.
     pub revocations: Arc<RevocationList>,
     /// Set from startup until the store is known to have followed a Kubernetes API server that can be reached.
@@ -147,7 +146,7 @@ impl Config {
     pub fn open(data: &Path) -> Result<Self, RevocationError> {
         Ok(Self {
             active: Arc::default(),
-            published: Arc::default(),
+            published: Sender::default(),
             revocations: Arc::new(RevocationList::open(data)?),
             is_awaiting_kubernetes: Arc::default(),
         })
@@ -158,8 +157,15 @@ impl Config {
         self.active.load_full()
     }
 
+    /// Signals the current revision, and then each new one.
+    pub fn revisions(&self) -> Receiver<()> {
+        let mut revisions = self.published.subscribe();
+        revisions.mark_changed();
+        revisions
+    }
+
     fn publish(&self, active: ActiveConfig) {
         self.active.store(Arc::new(active));
-        self.published.notify_one();
+        self.published.send_replace(());
     }
 }

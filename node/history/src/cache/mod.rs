@@ -18,7 +18,7 @@ mod store;
 mod wire;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::member::Member;
 use tollgate_config::Config;
+use tollgate_crds::ResponseCache;
 use tollgate_logs::pseudonym::Pseudonymizer;
 use tollgate_ratelimit::Savings;
 
@@ -63,6 +64,7 @@ pub(crate) struct Settings {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Lookup {
     pub key: Key,
+    pub policy: PolicyVersion,
     /// Whose share of the memory the entry takes.
     pub owner: Owner,
     /// Decides which nodes may store the entry, and which erasures remove it.
@@ -74,6 +76,13 @@ pub struct Lookup {
     pub ttl: Duration,
     /// How long to wait for the response to an identical request.
     pub max_wait: Duration,
+}
+
+/// One version of one ResponseCache. Its entries are removed when it changes, so that a revert does not bring them back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PolicyVersion {
+    name: String,
+    version: [u8; 32],
 }
 
 /// What a lookup may do.
@@ -140,6 +149,12 @@ enum Holder {
     Remote(remote::Claim),
 }
 
+impl From<&ResponseCache> for PolicyVersion {
+    fn from(policy: &ResponseCache) -> Self {
+        Self { name: policy.name.to_string(), version: policy.version.0 }
+    }
+}
+
 impl Claim {
     /// Stores the response, and gives it to the lookups that wait. Without one, they all become misses.
     pub fn finish(self, entry: Option<Entry>) {
@@ -162,13 +177,18 @@ impl Cache {
         });
         let served = Arc::clone(&cache);
         member.node.peer_query().set_cache_handler(Arc::new(move |messages| served.serve(messages)));
+        member.runtime().spawn(remove_outdated(cache.config.clone(), Arc::clone(&cache.store)));
         cache
     }
 
     /// Asks the key's home. `timeout` is for finding it, and does not include the wait for an identical request.
     pub async fn look_up(&self, lookup: Lookup, timeout: Duration) -> Found {
         let started = Instant::now();
-        for node in self.homes(&lookup.key) {
+        let homes = self.homes(&lookup.key);
+        if lookup.mode == Mode::Refresh {
+            self.remove_at_skipped_nodes(&lookup, homes[0], timeout);
+        }
+        for node in homes {
             if node == self.member.node.id() {
                 if self.accepts(&lookup) {
                     return self.store.look_up(lookup).await;
@@ -216,12 +236,45 @@ impl Cache {
         nodes
     }
 
+    /// Removes a refreshed entry from the nodes that come before `home` but count as lost. They may be back already,
+    /// and would serve it again. The request does not wait for them.
+    fn remove_at_skipped_nodes(&self, refresh: &Lookup, home: u64, timeout: Duration) {
+        let local = &self.member.node;
+        let score = |node| rendezvous_score(&refresh.key, node);
+        let skipped: Vec<u64> = local.replica().with_state(|state| {
+            let nearby = state.nodes().all().filter(|(_, node)| node.member.region == local.member().region);
+            nearby.map(|(id, _)| id).filter(|id| score(*id) > score(home)).collect()
+        });
+        for node in skipped {
+            let (member, refresh) = (Arc::clone(&self.member), refresh.clone());
+            tokio::spawn(async move {
+                let _the_claim_is_not_needed = remote::look_up(&member, node, &refresh, timeout).await;
+            });
+        }
+    }
+
     /// Whether this node may be the home for a lookup.
     fn accepts(&self, lookup: &Lookup) -> bool {
         let Settings { max_bytes, content_labels } = &self.settings;
         let region = &self.member.node.member().region;
         let labels = NodeLabels::new(content_labels, region, &self.config.latest().snapshot);
         *max_bytes > 0 && lookup.provenance.may_be_stored_at(&labels)
+    }
+}
+
+/// Removes the entries of each ResponseCache that is changed or deleted.
+async fn remove_outdated(config: Config, store: Arc<Store>) {
+    let mut revisions = config.revisions();
+    let mut known = HashSet::new();
+    while revisions.changed().await.is_ok() {
+        let current: HashSet<PolicyVersion> =
+            config.latest().snapshot.response_caches.iter().map(|policy| (&**policy).into()).collect();
+        let outdated: HashSet<_> = known.difference(&current).cloned().collect();
+        known = current;
+        if !outdated.is_empty() {
+            let store = Arc::clone(&store);
+            tokio::task::spawn_blocking(move || store.remove_of_policies(&outdated));
+        }
     }
 }
 

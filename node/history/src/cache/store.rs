@@ -1,13 +1,13 @@
 //! The entries and claims of the keys whose home is this node.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{Entry, Found, Hit, Holder, Key, Lookup, Miss, Mode};
+use super::{Entry, Found, Hit, Holder, Key, Lookup, Miss, Mode, PolicyVersion};
 use crate::kept::provenance::Provenance;
 use crate::shelf::{Shelf, Stored};
 
@@ -29,6 +29,7 @@ struct Claims {
 
 struct Shelved {
     entry: Entry,
+    policy: PolicyVersion,
     provenance: Provenance,
     stored: Instant,
     ttl: Duration,
@@ -63,6 +64,7 @@ impl Stored for Arc<Shelved> {
         let names = self.provenance.author.names.iter().map(String::len);
         size_of::<Shelved>()
             + self.entry.body.len()
+            + self.policy.name.len()
             + headers.chain(names).sum::<usize>()
             + self.provenance.bytes()
     }
@@ -105,6 +107,12 @@ impl Store {
         self.shelf.remove_all_if(|shelved| is_erased(&shelved.provenance));
     }
 
+    pub(super) fn remove_of_policies(&self, policies: &HashSet<PolicyVersion>) {
+        for owner in self.shelf.owners() {
+            self.shelf.remove_if(owner, |_, shelved| policies.contains(&shelved.policy));
+        }
+    }
+
     pub(super) fn remove_expired(&self, now: Instant) {
         for owner in self.shelf.owners() {
             self.shelf.remove_if(owner, |_, shelved| now.duration_since(shelved.stored) >= shelved.ttl);
@@ -143,14 +151,19 @@ impl Store {
 
 impl Claim {
     pub(super) fn finish(self, entry: Option<Entry>) {
-        let Lookup { key, owner, provenance, ttl, .. } = &self.lookup;
+        let Lookup { key, policy, owner, provenance, ttl, .. } = &self.lookup;
         let mut claims = self.store.claims.lock();
         let entry = entry.filter(|_| claims.erasures == self.erasures);
         if self.close(&mut claims)
             && let Some(entry) = entry.clone()
         {
-            let shelved =
-                Shelved { entry, provenance: provenance.clone(), stored: Instant::now(), ttl: *ttl };
+            let shelved = Shelved {
+                entry,
+                policy: policy.clone(),
+                provenance: provenance.clone(),
+                stored: Instant::now(),
+                ttl: *ttl,
+            };
             self.store.shelf.insert(*owner, hex::encode(key), Arc::new(shelved));
         }
         drop(claims);

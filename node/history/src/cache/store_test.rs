@@ -12,7 +12,16 @@ const TTL: Duration = Duration::from_mins(10);
 
 fn lookup(mode: Mode) -> Lookup {
     let provenance = Provenance::new(Author { names: Default::default(), time_ms: 0 }, std::iter::empty());
-    Lookup { key: [1; 32], owner: Owner([1; 8]), provenance, mode, max_age: TTL, ttl: TTL, max_wait: TTL }
+    Lookup {
+        key: [1; 32],
+        policy: PolicyVersion::default(),
+        owner: Owner([1; 8]),
+        provenance,
+        mode,
+        max_age: TTL,
+        ttl: TTL,
+        max_wait: TTL,
+    }
 }
 
 fn entry(body: &'static str) -> Entry {

@@ -97,9 +97,9 @@ impl State {
         Ok(match gateway.history.cache.look_up(lookup, selection.policy.timeout).await {
             Found::Hit(hit) => Consulted::Hit(hit),
             Found::Miss(miss, claim) => {
-                let Selection { policy, sources, .. } = selection;
+                let Selection { policy, sources, endpoint } = selection;
                 let capture = claim.map(|claim| {
-                    Capture::new(claim, sources.clone(), policy.max_bytes, call.memory.sibling())
+                    Capture::new(claim, *endpoint, sources.clone(), policy.max_bytes, call.memory.sibling())
                 });
                 let is_refreshed = is_refresh && capture.is_some();
                 let forwarded = if is_refreshed { Forwarded::Refresh } else { Forwarded::Miss(miss) };

@@ -120,7 +120,7 @@ impl Request {
     fn end_capture(&mut self, stats: &ResponseStats, savings: Savings) {
         let Some(mut capture) = self.capture.take() else { return };
         match self.context.end {
-            EndReason::Complete => capture.finish(stats, savings),
+            EndReason::Complete => capture.finish(stats, savings, self.context.pending_check.as_deref()),
             // Only this caller has a problem, so an identical request takes over.
             EndReason::ClientGone | EndReason::Truncated | EndReason::Refused(_) => drop(capture),
             EndReason::UpstreamClosed | EndReason::UpstreamMalformed | EndReason::TimedOut => {

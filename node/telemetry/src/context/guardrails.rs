@@ -60,6 +60,7 @@ pub struct PendingCheck(Mutex<Pending>);
 #[derive(Default)]
 struct Pending {
     context: Option<Box<RequestContext>>,
+    action: Option<Box<dyn FnOnce(bool) + Send>>,
     results: Results,
     refusal: Option<Refused>,
     content: Option<SpanContent>,
@@ -152,6 +153,11 @@ impl PendingCheck {
         change(self.0.lock().content.get_or_insert_default());
     }
 
+    /// Runs `action` when the response has passed or failed, and tells it whether the response was refused.
+    pub fn when_done(&self, action: impl FnOnce(bool) + Send + 'static) {
+        self.0.lock().action = Some(Box::new(action));
+    }
+
     /// Holds a finished request's context until the check is dropped.
     pub(crate) fn keep(&self, context: RequestContext) {
         self.0.lock().context = Some(Box::new(context));
@@ -160,6 +166,9 @@ impl PendingCheck {
 
 impl Drop for Pending {
     fn drop(&mut self) {
+        if let Some(action) = self.action.take() {
+            action(self.refusal.is_some());
+        }
         let Some(context) = &mut self.context else { return };
         context.guardrails.extend(&self.results);
         context.span_content = self.content.take().map(Arc::new);

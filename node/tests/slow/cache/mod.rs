@@ -27,8 +27,9 @@ const RULES: &str = "  - {models: [gpt], backendRefs: [{name: gpt}]}
   - {models: [failing], backendRefs: [{name: gpt, model: DOWN}, {name: claude, model: claude, priority: 1}]}
 ";
 
-/// A provider of every API. Words in a request control it: `DOWN` gets 503, `CUT` a stream without its end, `LONG` a
-/// response of 32 KiB, `VERBOSE` one of 100 tokens, and `HOLD` waits for the gate. The text after `ECHO` is repeated.
+/// A provider of every API. Words in a request control it: `DOWN` gets 503, `CUT` a stream without its end, `GARBLE` one
+/// with a broken event, `EMPTY` no choices, `LONG` a response of 32 KiB, `HUGE` one of 24 MiB, and `VERBOSE` one of 100
+/// tokens. `HOLD` waits for the gate. The text after `ECHO` is repeated.
 struct Provider {
     mock: Mock,
     calls: Arc<AtomicUsize>,
@@ -86,6 +87,14 @@ fn respond(request: &Request<Bytes>, number: usize, gate: &Arc<SetOnce<()>>) -> 
 
     let mut script = if body.contains("DOWN") {
         Script::json(503, r#"{"error": {"message": "Unavailable."}}"#)
+    } else if body.contains("EMPTY") {
+        Script::json(200, r#"{"id": "1", "object": "chat.completion", "choices": []}"#)
+    } else if body.contains("HUGE") {
+        Script::stream(format.stream(&[&*"0".repeat(32 << 10); 768]))
+    } else if body.contains("GARBLE") {
+        let mut events = format.stream(&[&answer]);
+        events.insert(events.len() - 1, "data: {\"id\n\n".to_owned());
+        Script::stream(events)
     } else if is_stream {
         Script::stream(format.stream(&[&answer]).into_iter().map(with_usage).collect())
     } else {

@@ -91,6 +91,45 @@ async fn a_failed_or_slow_call_sends_those_who_wait_to_the_provider() {
 }
 
 #[tokio::test]
+async fn a_client_that_stops_reading_is_replaced_but_one_that_waits_for_the_provider_is_not() {
+    let provider = Provider::start().await;
+    let gateway = Gateway::start(&provider.manifest("sharing: Team, maxWait: 1h, maxSize: 32Mi")).await;
+    let waiting = gateway.client.open(&chat("alice", "HOLD").streamed()).await;
+    let _unread = gateway.client.open(&chat("alice", "HUGE").streamed()).await;
+    let replacing = gateway.send(&chat("bob", "HUGE").streamed()).await;
+    assert_eq!((status(&replacing), provider.calls()), ("fwd=miss", 3));
+
+    provider.gate.set(()).unwrap();
+    waiting.rest().await;
+    assert_eq!(ask(&gateway, &chat("bob", "HOLD").streamed()).await, "1 hit");
+}
+
+#[tokio::test]
+async fn a_refresh_reaches_a_node_that_has_just_come_back() {
+    let provider = Provider::start().await;
+    let cluster = three_nodes(&provider.manifest("").replace("timeout: 55s", "timeout: 2s")).await;
+    let leader = cluster.leader().await;
+    let nodes: Vec<_> = cluster.running().collect();
+    let [serving, paused] = [1, 2].map(|offset| nodes[(leader + offset) % 3]);
+    let numbers = async |node: &Gateway, control: &str| {
+        let request = |prompt: usize| chat("alice", &prompt.to_string()).header("cache-control", control);
+        let answers = join_all((0..PROMPTS).map(|prompt| async move { ask(node, &request(prompt)).await }));
+        answers.await.iter().map(|answer| answer.split(' ').next().unwrap().parse().unwrap()).collect()
+    };
+    let _: Vec<usize> = numbers(serving, "").await;
+    paused.process.signal(Signal::STOP);
+    numbers(serving, "").await;
+    paused.process.signal(Signal::CONT);
+
+    let last_old = provider.calls();
+    numbers(serving, "no-cache").await;
+    until("the old entries to be gone", async || {
+        numbers(paused, "").await.iter().all(|number| *number > last_old).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_hung_or_lost_node_costs_only_its_own_entries() {
     let provider = Provider::start().await;
     let mut cluster = three_nodes(&provider.manifest("").replace("timeout: 55s", "timeout: 10s")).await;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tollgate_harness::formats::Format;
 use tollgate_harness::{Gateway, TestRequest, until};
 
-use super::{Provider, ask, chat, reload, status};
+use super::{Provider, ask, chat, metric, reload, status};
 use crate::every_route::{resource, signed};
 use crate::kept_turns::reference;
 
@@ -80,6 +80,8 @@ async fn only_a_whole_response_of_a_primary_is_stored() {
     let rows = [
         (chat("alice", "DOWN"),                               "none"),
         (chat("alice", "CUT").streamed(),                     "fwd=miss"),
+        (chat("alice", "GARBLE").streamed(),                  "fwd=miss"),
+        (chat("alice", "EMPTY"),                              "fwd=miss"),
         (chat("alice", "LONG"),                               "fwd=miss"),
         (chat("alice", "Hi").with("model", "failing"),        "fwd=miss"),
         (chat("alice", "Hi").with("tools", tool.clone()),     "fwd=bypass; detail=tools"),
@@ -149,6 +151,24 @@ async fn cache_control_is_followed() {
 }
 
 #[tokio::test]
+async fn a_changed_policy_loses_its_entries_for_good_and_others_keep_theirs() {
+    let provider = Provider::start().await;
+    let sales = resource("ResponseCache", "sales", "match: {team: sales}");
+    let manifest = |generation| provider.manifest(&format!("generation: '{generation}'")) + &sales;
+    let gateway = Gateway::start(&manifest(1)).await;
+    assert_eq!(ask(&gateway, &chat("carol", "Hi")).await, "1 fwd=miss");
+    let of_sales = metric(&gateway, "tollgate_cache_bytes").await;
+    assert_eq!(ask(&gateway, &chat("alice", "Hi")).await, "2 fwd=miss");
+
+    reload(&gateway, &manifest(2)).await;
+    let is_removed = async || metric(&gateway, "tollgate_cache_bytes").await <= of_sales;
+    until("the entry to be removed", async || is_removed().await.then_some(())).await;
+    reload(&gateway, &manifest(1)).await;
+    assert_eq!(ask(&gateway, &chat("alice", "Hi")).await, "3 fwd=miss");
+    assert_eq!(ask(&gateway, &chat("carol", "Hi")).await, "1 hit");
+}
+
+#[tokio::test]
 async fn a_hit_is_authorized_and_guarded() {
     let provider = Provider::start().await;
     let rules = "rules: [{name: mail, detect: [email], action: Mask, restore: true}, \
@@ -163,16 +183,20 @@ async fn a_hit_is_authorized_and_guarded() {
         // Alice's placeholder means nothing for Bob.
         assert_eq!(ask(&gateway, &mail("bob")).await, format!("{} ann@example.com fwd=miss", number + 1));
     }
-    for name in ["alice", "bob"] {
-        let blocked: Value = gateway.send(&chat(name, "ECHO SECRET")).await.expect(400).json();
-        assert_eq!((&blocked["error"]["code"], provider.calls()), (&json!("content_filter"), 5));
+    // A retry of a blocked response gets another chance.
+    for calls in [6, 8] {
+        let blocked: Value = gateway.send(&chat("alice", "ECHO SECRET")).await.expect(400).json();
+        assert_eq!(blocked["error"]["code"], "content_filter");
+        let stream = gateway.send(&chat("alice", "ECHO SECRET").streamed()).await.expect(200);
+        assert!(stream.text().contains("content_filter"), "{stream:?}");
+        assert_eq!(provider.calls(), calls);
     }
 
-    assert_eq!(ask(&gateway, &chat("alice", "Hi")).await, "6 fwd=miss");
-    assert_eq!(ask(&gateway, &chat("bob", "Hi")).await, "6 hit");
+    assert_eq!(ask(&gateway, &chat("alice", "Hi")).await, "9 fwd=miss");
+    assert_eq!(ask(&gateway, &chat("bob", "Hi")).await, "9 hit");
     let limited = manifest.replace("team: search}", "team: search, limitedTo: {models: [claude]}}");
     reload(&gateway, &limited.replace("sk-alice", "sk-replaced")).await;
     gateway.send(&chat("alice", "Hi")).await.expect(401);
     gateway.send(&chat("bob", "Hi")).await.expect(403);
-    assert_eq!(ask(&gateway, &chat("replaced", "Hi")).await, "6 hit", "a change of keys keeps the entries");
+    assert_eq!(ask(&gateway, &chat("replaced", "Hi")).await, "9 hit", "a change of keys keeps the entries");
 }

@@ -24,10 +24,11 @@ const IGNORED_HEADERS: &[&str] = &[
     "accept-encoding", "cache-control", "content-length", "date", "expect", "host", "pragma", "sec-websocket-*", "user-agent",
     // Proxies.
     "cf-connecting-ip", "cf-ray", "forwarded", "via", "x-envoy-*", "x-forwarded-*", "x-real-ip", "x-request-start",
+    "x-amz-cf-id", "x-azure-ref", "x-vercel-id",
     // Request IDs and traces.
     "b3", "baggage", "idempotency-key", "request-id", "sentry-trace", "traceparent", "tracestate", "uber-trace-id",
     "x-amzn-trace-id", "x-b3-*", "x-client-request-id", "x-cloud-trace-context", "x-correlation-id", "x-datadog-*",
-    "x-ms-client-request-id", "x-request-id",
+    "x-ms-client-request-id", "x-request-id", "newrelic",
     // What SDKs say about themselves and their retries.
     "amz-sdk-*", "x-amz-date", "x-amz-user-agent", "x-fern-*", "x-goog-api-client", "x-stainless-*",
 ];

@@ -34,7 +34,7 @@ pub(crate) struct Selection {
     pub(crate) policy: Arc<ResponseCache>,
     /// Indexes into the rule's candidates. It is never empty.
     pub(crate) sources: Vec<usize>,
-    endpoint: Endpoint,
+    pub(crate) endpoint: Endpoint,
 }
 
 /// What the earlier steps know about a call, besides its plan.
@@ -104,6 +104,7 @@ impl Selection {
         let (key, owner) = key::of(self, routed, &prepared);
         Ok(Lookup {
             key,
+            policy: (&*self.policy).into(),
             owner,
             provenance: prepared.provenance,
             mode,

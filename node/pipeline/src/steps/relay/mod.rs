@@ -135,6 +135,9 @@ impl ModelStream {
         mut request: Box<Request>,
     ) -> Self {
         request.capture(&chunks);
+        if let Some(capture) = &request.capture {
+            capture.watch_client();
+        }
         let timeouts =
             Timeouts::new(request.deadline(), request.plan.rule.stream_idle_timeout, Instant::now());
         let mut stream = Self {
@@ -402,7 +405,13 @@ impl Body for ResponseBody {
                     Ok(Frame::data(chunk))
                 }))
             }
-            Self::Streaming(stream) => stream.poll_chunk(cx),
+            Self::Streaming(stream) => {
+                let polled = stream.poll_chunk(cx);
+                if let Some(capture) = &stream.request.capture {
+                    capture.set_paused(polled.is_ready());
+                }
+                polled
+            }
             Self::Relay(relay) => relay.poll(cx),
             Self::Filtered(body) => body.poll(cx),
             Self::Guarded(chunks) => chunks.as_mut().poll_next(cx).map_ok(Frame::data),
