@@ -18,7 +18,7 @@ fn crd_yaml_is_deterministic_and_parses() {
     assert_eq!(text, crd_yaml());
     let read: Vec<Value> = crate::load::documents_as_json(&text);
     assert_eq!(read, documents());
-    assert_eq!(read.len(), 17);
+    assert_eq!(read.len(), 18);
 }
 
 #[test]
