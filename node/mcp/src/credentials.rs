@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tollgate_crds::{McpKey, McpKeyLocation, McpTransport, TokenExchange};
+use tollgate_crds::{McpKey, McpKeyLocation, McpTransport, TokenExchange, UserSignIn};
 use tollgate_oauth::User;
+use tollgate_pipeline::GrantBinding;
 
 use super::context::McpContext;
 use super::session::hash;
@@ -131,6 +132,8 @@ impl McpContext {
             let token = Box::pin(self.user_token(sign_in, rejected)).await?;
             set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {}", token.expose()))?;
         }
+        let binding =
+            |sign_in: &UserSignIn| GrantBinding { address: sign_in.address.clone(), revision: self.revision };
         Ok(Target {
             key: self.server_key(index),
             server: server.name.clone(),
@@ -140,7 +143,7 @@ impl McpContext {
             query,
             headers,
             uses_client_token: self.uses_client_token(index),
-            uses_grant: server.user_sign_in.is_some(),
+            grant: server.user_sign_in.as_deref().map(binding),
         })
     }
 

@@ -42,7 +42,7 @@ pub use steps::relay::{ResponseBody, disable_proxy_buffering, filter};
 pub use steps::route::path;
 pub use steps::route::placement::{RuleApi, in_rule};
 pub use steps::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
-pub use steps::send::tool_server::{ToolError, ToolRequest, ToolServer, ToolServers};
+pub use steps::send::tool_server::{GrantBinding, ToolError, ToolRequest, ToolServer, ToolServers};
 pub use steps::settle::Charge;
 pub use steps::{guardrails, relay};
 /// Calls an identity provider, and carries no content.

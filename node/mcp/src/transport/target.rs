@@ -13,7 +13,7 @@ use tollgate_oauth::Challenge;
 use super::{Failure, HttpClient, Outgoing, SignInNeed, header_str, negotiate};
 use crate::session::BackendSession;
 use tollgate_pipeline::call::response::PermitBody;
-use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
+use tollgate_pipeline::{GrantBinding, ToolError, ToolRequest, ToolServer};
 
 /// The max number of attempts for one request, counting redirects.
 const MAX_ATTEMPTS: usize = 5;
@@ -37,9 +37,9 @@ pub(crate) struct Target {
     /// Whether the server authenticates the client by the client's own `Authorization` header.
     #[serde(default)]
     pub(crate) uses_client_token: bool,
-    /// Whether the `Authorization` header has the token from the user's own sign-in at the server.
+    /// Set if the `Authorization` header has the token from the user's own sign-in at the server.
     #[serde(default)]
-    pub(crate) uses_grant: bool,
+    pub(crate) grant: Option<GrantBinding>,
 }
 
 impl Target {
@@ -102,7 +102,9 @@ impl Target {
 
     /// The token from the user's own sign-in, if the server gets one.
     pub(crate) fn grant_token(&self) -> Option<&str> {
-        header_str(&self.headers, header::AUTHORIZATION).filter(|_| self.uses_grant)?.strip_prefix("Bearer ")
+        header_str(&self.headers, header::AUTHORIZATION)
+            .filter(|_| self.grant.is_some())?
+            .strip_prefix("Bearer ")
     }
 
     /// Returns `Bearer TOKEN` if the gateway's own `Authorization` value is a bare token, without a scheme.
@@ -142,8 +144,15 @@ impl Target {
             let full_path = self.with_api_key(path);
             let method = &outgoing.method;
             let body = &outgoing.body;
-            let request =
-                ToolRequest { address: &address, method, path: &full_path, headers: &headers, body, timeout };
+            let request = ToolRequest {
+                address: &address,
+                method,
+                path: &full_path,
+                headers: &headers,
+                body,
+                timeout,
+                grant: self.grant.as_ref(),
+            };
             let response;
             (response, address) = self.backend.send(client.pipeline, request).await?;
             if let Some(rejection) = self.rejection(&response) {
@@ -180,7 +189,7 @@ impl Target {
     /// scopes (MCP, "Authorization"). It is a challenge for the client only if the server got the client's own token. A
     /// 401 for the gateway's credential is `CredentialRejected`.
     fn rejection(&self, response: &Response<PermitBody>) -> Option<Failure> {
-        if self.uses_grant && response.status() == StatusCode::FORBIDDEN {
+        if self.grant.is_some() && response.status() == StatusCode::FORBIDDEN {
             let Challenge { error, scope, .. } = Challenge::read(response.headers());
             let lacks_scope = error.as_deref() == Some("insufficient_scope");
             return lacks_scope.then(|| Failure::SignIn(SignInNeed::Scope(scope.unwrap_or_default())));

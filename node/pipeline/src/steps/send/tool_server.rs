@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response};
 use serde::{Deserialize, Serialize};
 use tollgate_api::edit::Segments;
+use tollgate_config::ActiveConfig;
 use tollgate_crds::{McpRoute, ResourceName};
 use tollgate_routing::health::{self, Outcome};
 use tollgate_runtime::clock;
@@ -44,6 +45,17 @@ pub struct ToolRequest<'a> {
     pub body: &'a Checked<Bytes>,
     /// The timeout for the response headers.
     pub timeout: Duration,
+    /// Set if `headers` have a user's token from their own sign-in.
+    pub grant: Option<&'a GrantBinding>,
+}
+
+/// The only address that may get a user's token, and the configuration revision in which the server had it.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct GrantBinding {
+    pub address: String,
+    /// Each node has its own numbers, so another node gets 0, which is none of them.
+    #[serde(skip)]
+    pub revision: u64,
 }
 
 /// Why a server gave no response.
@@ -69,6 +81,16 @@ impl ToolServers {
 }
 
 impl ToolServer {
+    /// Whether the server has got another address since a user's token was chosen for it.
+    fn has_moved(&self, config: &ActiveConfig, grant: &GrantBinding) -> bool {
+        if config.revision == grant.revision {
+            return false;
+        }
+        let name = self.name();
+        let mut servers = config.snapshot.http.user_sign_ins();
+        !servers.any(|server| server.backend.name == name && server.address == grant.address)
+    }
+
     /// Waits for the response headers. Also returns the address that was used.
     pub async fn send(
         &self,
@@ -76,6 +98,9 @@ impl ToolServer {
         request: ToolRequest<'_>,
     ) -> Result<(Response<PermitBody>, String), ToolError> {
         let config = gateway.config.latest();
+        if request.grant.is_some_and(|grant| self.has_moved(&config, grant)) {
+            return Err(ToolError::NotSent("its address has just changed; try again"));
+        }
         let upstream = config.upstreams.get(&self.name()).ok_or(ToolError::NoEndpoint)?;
         let endpoint = upstream.sticky_endpoint(request.address, any_request(), gateway.elapsed_ms());
         let endpoint = endpoint.ok_or(ToolError::NoEndpoint)?;

@@ -78,25 +78,42 @@ async fn a_grant_serves_only_its_own_address_and_scopes() {
     let settings = format!("resource: '{}/mcp', scopes: [read, write]", code.url);
     let world = World::with(1, code, &settings, "").await;
     let ann = world.connect("ann").await;
-    let node = world.node();
-    let port = |mock: &Mock| format!("port: {}", mock.url.rsplit(':').next().unwrap());
-    let edits = [
-        (port(&world.code), port(&elsewhere)),
-        ("scopes: [read, write]".to_owned(), "scopes: [read]".to_owned()),
-    ];
-    for (old, new) in edits {
-        for (manifest, is_connected) in [
-            (world.manifest.replace(&old, &new), false),
-            (world.manifest.replace("[read, write]", "[write, read]"), true),
-        ] {
-            let next = node.directory.path().join("next.txt");
-            std::fs::write(&next, manifest).unwrap();
-            std::fs::rename(next, node.file()).unwrap();
-            let expected = if is_connected { "ann" } else { "open this link" };
-            until(expected, async || whoami(&ann).await.contains(expected).then_some(())).await;
-        }
-    }
-    assert_eq!(elsewhere.state().requests.len(), 0);
+    let load = async |manifest: String, is_connected: bool| {
+        let next = world.node().directory.path().join("next.txt");
+        std::fs::write(&next, manifest).unwrap();
+        std::fs::rename(next, world.node().file()).unwrap();
+        until("the change", async || {
+            let connections =
+                world.send(&world.session("ann").await, "/v1/mcp-connections", &Value::Null).await;
+            let configured = connections.json()["connections"]
+                .as_array()?
+                .iter()
+                .find(|one| one["connect_url"].is_string())?
+                .clone();
+            (configured["connected_ms"].is_number() == is_connected).then_some(())
+        })
+        .await;
+    };
+    load(world.manifest.replace("[read, write]", "[read]"), false).await;
+    link_in(&whoami(&ann).await);
+    load(world.manifest.replace("[read, write]", "[write, read]"), true).await;
+    assert_eq!(whoami(&ann).await, "ann");
+
+    // The server moves while a call waits for its token.
+    let gate = Arc::new(SetOnce::new());
+    world.code.state().refresh_gate = Some(Arc::clone(&gate));
+    world.code.expire("ann");
+    let moving = async {
+        until("the refresh", async || (world.code.refreshes().len() == 1).then_some(())).await;
+        let port = |mock: &Mock| format!("port: {}", mock.url.rsplit(':').next().unwrap());
+        load(world.manifest.replace(&port(&world.code), &port(&elsewhere)), false).await;
+        gate.set(()).unwrap();
+    };
+    let (refusal, ()) = tokio::join!(whoami(&ann), moving);
+    assert_eq!(elsewhere.state().requests.len(), 0, "{refusal}");
+    link_in(&whoami(&ann).await);
+    load(world.manifest.clone(), true).await;
+    assert_eq!(whoami(&ann).await, "ann");
 }
 
 #[tokio::test]
