@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tollgate_admin_types::error::ApiError;
 use tollgate_admin_types::mcp_connections::{
     McpConnection, McpConnectionList, McpDisconnectRequest, McpDisconnection,
@@ -66,13 +66,16 @@ async fn finish(
 }
 
 /// Serves the client ID metadata document that a server's provider fetches.
-pub(super) async fn client_metadata(AdminRequest { admin, path, .. }: AdminRequest) -> JsonResult<Value> {
+pub(super) async fn client_metadata(
+    AdminRequest { admin, path, .. }: AdminRequest,
+) -> JsonResult<Map<String, Value>> {
     let sign_in = settings(&admin)?;
     let name = server_name(&path);
     if !admin.gateway.config.latest().snapshot.http.user_sign_ins().any(|server| server.name == name) {
         return Err(ApiError::not_found("no MCP server with userSignIn has this name"));
     }
-    Ok(Json(tollgate_oauth::client_metadata(&sign_in, &name)))
+    let document = tollgate_oauth::client_metadata(&sign_in, &name);
+    Ok(Json(document.as_object().cloned().unwrap_or_default()))
 }
 
 /// Handles `/v1/mcp-connections`.
