@@ -99,7 +99,7 @@ fn every_unsupported_field_is_classified() {
             unsupported.extend(names.iter().map(|name| format!("{} {name}", definition.kind)));
         }
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docs/unsupported-fields.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docs/from-envoy-ai-gateway.md");
     let mut classified = BTreeSet::new();
     for row in std::fs::read_to_string(path).unwrap().lines() {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
@@ -109,7 +109,7 @@ fn every_unsupported_field_is_classified() {
         }
     }
     let missing: Vec<_> = unsupported.difference(&classified).collect();
-    assert!(missing.is_empty(), "unsupported-fields.md must classify {missing:#?}");
+    assert!(missing.is_empty(), "from-envoy-ai-gateway.md must classify {missing:#?}");
 }
 
 /// Collects the fields that are described as unsupported, and `others` if an object accepts unknown fields.

@@ -9,7 +9,7 @@ import urllib.request
 from pathlib import Path
 
 ADMIN_URL, TOKEN = os.environ["TEST_ADMIN_URL"], os.environ["TEST_TOKEN"]
-PAGE = Path(__file__).parents[3] / "deploy/docs/customers.md"
+PAGE = Path(__file__).parents[3] / "deploy/docs/admin-api.md"
 TOOLS = Path(sys.executable).parent
 
 with tempfile.TemporaryDirectory() as directory:

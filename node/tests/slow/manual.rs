@@ -172,7 +172,7 @@ fn every_command_and_every_yaml_works_as_printed() {
 
 /// This is part of the test above, because it needs the same ports.
 fn assert_metrics_are_documented() {
-    let page = std::fs::read_to_string(root().join("deploy/docs/metrics.md")).unwrap();
+    let page = std::fs::read_to_string(root().join("deploy/docs/monitoring.md")).unwrap();
     let (_directory, output) = run_page("\n```sh\ntollgate run\ncurl http://127.0.0.1:1064/metrics\n```\n");
     let metrics = String::from_utf8(output.stdout).unwrap();
     let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());

@@ -232,7 +232,7 @@ async fn each_team_pays_its_true_amount() {
             let table = text.lines().filter(|line| !line.starts_with("tollgate: "));
             let table = table.collect::<Vec<_>>().join("\n").replace(&name, "2026-11");
             assert!(
-                include_str!("../../../../deploy/docs/chargeback.md").contains(&table),
+                include_str!("../../../../deploy/docs/billing.md").contains(&table),
                 "the manual lacks:\n{table}"
             );
         }

@@ -207,7 +207,7 @@ async fn both_ports_work_behind_nginx_with_a_prefix_and_tls() {
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|name| format!("{name}_temp_path .;"))
         .concat();
-    let manual = include_str!("../../../../deploy/docs/network.md");
+    let manual = include_str!("../../../../deploy/docs/security.md");
     let locations = manual.split("```").find_map(|block| block.strip_prefix("nginx\n")).unwrap();
     let locations = locations
         .replace("tollgate:1975", &client.to_string())
