@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
 use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::request::form;
@@ -211,4 +212,19 @@ async fn a_file_joins_a_conversation_in_its_account_or_the_error_says_why_not() 
         }
         assert_eq!(Vec::from_iter(statuses), expected);
     }
+}
+
+#[tokio::test]
+async fn an_upload_goes_to_a_compatible_server_and_not_to_the_demo_model() {
+    let mock_provider = MockProvider::start(&["--accounts"]).await;
+    let base_url = format!("http://{}/v1", mock_provider.address());
+    let variables = [("OPENAI_API_KEY", "a.old"), ("OPENAI_BASE_URL", base_url.as_str())];
+    let gateway = Gateway::with(Settings { variables: &variables, ..Settings::default() }).await;
+
+    let file = gateway.send(&upload(b"text")).await.expect(200).json();
+
+    let path = format!("/v1/files/{}/content", file["id"].as_str().unwrap());
+    assert_eq!(gateway.send(&TestRequest::get(&path)).await.expect(200).text(), "text");
+    let listed = gateway.send(&TestRequest::get("/v1/files")).await.expect(200).json();
+    assert_eq!(listed["data"][0]["id"], file["id"]);
 }

@@ -6,6 +6,7 @@
 
 use tollgate_api::endpoint::{Dialect, Schema};
 use tollgate_config::ActiveConfig;
+use tollgate_config::environment::DEMO_MODEL;
 use tollgate_crds::{Backend, Endpoint, Rule};
 use tollgate_routing::picker::{self, Target};
 
@@ -24,6 +25,8 @@ pub enum Rank {
     FirstParty,
     /// Its backend only has a compatible API. Most such servers store nothing.
     Compatible,
+    /// It serves only the built-in demo model, which stores nothing.
+    Demo,
 }
 
 /// A rule, the API that its backend must have, and who must be allowed to use it.
@@ -65,8 +68,17 @@ pub fn in_rule(
     let keys = config.upstream(candidate)?.auth.keys.iter().flat_map(|keys| keys.numbers());
     // The key with the lowest hash for this owner wins. 0 stands for a backend without API keys.
     let key = keys.min_by_key(|number| picker::session_draw(session, number.to_le_bytes())).unwrap_or(0);
-    let rank = if is_first_party(&candidate.backend) { Rank::FirstParty } else { Rank::Compatible };
-    Some((rank, index, key))
+    Some((rank(rule, &candidate.backend), index, key))
+}
+
+fn rank(rule: &Rule, backend: &Backend) -> Rank {
+    if is_first_party(backend) {
+        Rank::FirstParty
+    } else if rule.models == [DEMO_MODEL] && !rule.any_model {
+        Rank::Demo
+    } else {
+        Rank::Compatible
+    }
 }
 
 fn is_first_party(backend: &Backend) -> bool {
