@@ -18,20 +18,15 @@ jobs:
       image: rust:1-bookworm
       options: --init --privileged --volume /dev:/dev
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - uses: actions/setup-python@v6
-        with:
-          python-version-file: .python-version
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version-file: deploy/conformance/go.mod
           cache: false
-      - uses: mamba-org/setup-micromamba@v2
-      # The checkout belongs to the runner's user, and not to the container's root.
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/debian
       - run: .ci/run

@@ -146,24 +146,81 @@ fn the_image_is_self_contained() {
     assert_serves(&mut inside, "/data");
 }
 
-/// The program is only a Mach-O header, and the runner starts the test binary in its place.
+/// The command that packs a program of `version`, which consists only of `content`. A runner starts the test binary in
+/// its place.
+fn package_stand_in(content: &[u8], version: &str, to: &Path) -> Command {
+    let program = to.join("program");
+    std::fs::write(&program, content).unwrap();
+    let binary = env!("CARGO_BIN_EXE_tollgate");
+    let runner =
+        format!(r#"sh -c '[ "$1" = --version ] && echo tollgate {version} || exec "{binary}" "$@"'"#);
+    let mut package = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package"));
+    package.args(["--runner", &runner]).arg("--program").arg(&program).arg("--to").arg(to);
+    package
+}
+
+/// The start of an ELF file for this processor, and a symbol version that needs `glibc`.
+fn linux_program(glibc: &str) -> Vec<u8> {
+    let mut header = [0; 20];
+    std::fs::File::open(env!("CARGO_BIN_EXE_tollgate")).unwrap().read_exact(&mut header).unwrap();
+    [&header[..], format!("GLIBC_{glibc}").as_bytes()].concat()
+}
+
 #[test]
 fn a_macos_program_gets_the_packages_of_its_platform() {
     let directory = tempfile::tempdir().unwrap();
-    let program = directory.path().join("program");
     let arm64_header = [0xcf, 0xfa, 0xed, 0xfe, 0x0c, 0, 0, 0x01];
-    std::fs::write(&program, arm64_header).unwrap();
-    let runner = format!(r#"sh -c 'exec "{}" "$@"'"#, env!("CARGO_BIN_EXE_tollgate"));
 
-    let mut package = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package"));
-    package.args(["--runner", &runner]).arg("--program").arg(&program).arg("--to").arg(directory.path());
-    let made = run(&mut package);
+    let made = run(&mut package_stand_in(&arm64_header, "1.2.3", directory.path()));
 
     let names: Vec<&str> = made.lines().filter_map(|path| path.rsplit('/').next()).collect();
-    let version = env!("CARGO_PKG_VERSION");
-    let archive = format!("tollgate-{version}-aarch64-macos.tar.gz");
-    let wheel = format!("tollgate-{version}-py3-none-macosx_11_0_arm64.whl");
-    assert_eq!(names, [&archive, &wheel]);
+    let archive = "tollgate-1.2.3-aarch64-macos.tar.gz";
+    assert_eq!(names, [archive, "tollgate-1.2.3-py3-none-macosx_11_0_arm64.whl"]);
     let content = run(Command::new("tar").arg("-tf").arg(directory.path().join(archive)));
     assert!(content.contains("/bin/tollgate") && !content.contains("systemd"), "{content}");
+}
+
+#[test]
+fn pip_installs_a_release_candidate_as_a_prerelease() {
+    if !is_installed("python3") {
+        return skip::skip("there is no python3", skip::PYTHON);
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let wheel = run(package_stand_in(&linux_program("2.17"), "1.2.3-rc.4", directory.path()).arg("wheel"));
+
+    let environment = directory.path().join("venv");
+    run(Command::new("python3").args(["-m", "venv"]).arg(&environment));
+    let pip = environment.join("bin/pip");
+    run(Command::new(&pip).args(["install", "--no-index", "--quiet", wheel.trim_end()]));
+    let installed = run(Command::new(&pip).args(["list", "--format", "freeze"]));
+    assert!(installed.contains("tollgate==1.2.3rc4\n"), "{installed}");
+}
+
+#[test]
+fn dpkg_sorts_a_release_candidate_before_its_release() {
+    if !is_installed("dpkg-deb") {
+        return skip::skip("there is no dpkg-deb", "Debian's dpkg");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let package = run(package_stand_in(&linux_program("2.17"), "1.2.3-rc.4", directory.path()).arg("deb"));
+
+    let version = run(Command::new("dpkg-deb").args(["--field", package.trim_end(), "Version"]));
+    for (order, other) in [("gt", "1.2.2"), ("lt", "1.2.3~rc.10"), ("lt", "1.2.3")] {
+        run(Command::new("dpkg").args(["--compare-versions", version.trim_end(), order, other]));
+    }
+    assert!(!package.contains('~'), "GitHub would rename {package}, and SHA256SUMS would not find it");
+}
+
+#[test]
+fn a_program_that_needs_a_newer_glibc_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let package = |glibc: &str| {
+        let mut command = package_stand_in(&linux_program(glibc), "1.2.3", directory.path());
+        command.args(["wheel", "--for-glibc", "2.34"]).output().unwrap()
+    };
+
+    assert!(package("2.34").status.success());
+    let refused = package("2.39");
+    let reason = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && reason.contains("needs glibc 2.39"), "{reason}");
 }
