@@ -233,11 +233,15 @@ fn every_link_resolves() {
 
 #[test]
 fn every_page_is_in_both_tables_of_contents() {
-    for file in ["README.md", "deploy/site/pages/SUMMARY.md"] {
-        let contents = std::fs::read_to_string(root().join(file)).unwrap();
-        for (path, _) in pages().iter().filter(|(path, _)| !path.ends_with(file)) {
-            let link = format!("]({})", path.strip_prefix(root()).unwrap().display());
-            assert!(contents.contains(&link), "{file} lacks {link}");
+    let manual = root().join("deploy/docs");
+    // The site's links start at the repository's root.
+    let tables =
+        [(manual.join("README.md"), &manual), (root().join("deploy/site/pages/SUMMARY.md"), &root())];
+    for (table, base) in tables {
+        let contents = std::fs::read_to_string(&table).unwrap();
+        for (path, _) in pages().iter().filter(|(path, _)| path.starts_with(base) && *path != table) {
+            let link = format!("]({})", path.strip_prefix(base).unwrap().display());
+            assert!(contents.contains(&link), "{} lacks {link}", table.display());
         }
     }
 }
