@@ -79,7 +79,7 @@ export const overrideLimit = ({ name, budget, member_budget }) => {
       member_budget?.is_editable && suggestingFrom("Member", user, members),
       sideBySide(
         textField("New limit in USD", "limit", { required: true, inputmode: "decimal" }),
-        textField("Last day (UTC, optional)", "until", { type: "date", min: today }),
+        textField("Last day (optional)", "until", { type: "date", min: today }),
       ),
       hint("The override replaces the usual limit, which returns after the last day."),
     ],
