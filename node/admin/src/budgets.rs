@@ -154,12 +154,20 @@ fn budget_status(
             .map(|bucket| bucket_status(budget, bucket, erased).r#for),
         divided_by: per,
         whole_ms: full_at.and_then(finite_ms),
-        buckets: buckets
-            .iter()
-            .take(MAX_BUCKETS)
-            .map(|bucket| bucket_status(budget, bucket, erased))
-            .collect(),
+        buckets: shown(buckets).into_iter().map(|bucket| bucket_status(budget, bucket, erased)).collect(),
+        omitted_buckets: buckets.len().saturating_sub(MAX_BUCKETS),
     }
+}
+
+/// All buckets, or those with the lowest balances if there are too many.
+fn shown(buckets: &[BucketView]) -> Vec<&BucketView> {
+    let mut shown: Vec<&BucketView> = buckets.iter().collect();
+    if shown.len() > MAX_BUCKETS {
+        shown.select_nth_unstable_by_key(MAX_BUCKETS, |bucket| remaining(bucket));
+        shown.truncate(MAX_BUCKETS);
+        shown.sort_by_key(|bucket| remaining(bucket));
+    }
+    shown
 }
 
 fn bucket_status(budget: &Budget, bucket: &BucketView, erased: &ErasedNames) -> BucketStatus {

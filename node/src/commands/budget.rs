@@ -19,7 +19,7 @@ use tollgate_runtime::clock::format_duration;
 
 use super::admin_client::{RequestBody, call_admin, post_json, send_request};
 use super::output::{
-    align, cell, escape_query, parse_response, print_result, received_list, render, show,
+    align, cell, escape_query, parse_response, print_result, print_warning, received_list, render, show,
     warn_of_missing_regions,
 };
 use super::times::format_time;
@@ -89,10 +89,16 @@ fn show_budget(name: &str, query_args: &QueryArgs) -> Result<String, String> {
     let BudgetList { budgets, .. } =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
     let index = find_budget(&budgets, name)?;
+    let budget = &budgets[index];
+    if budget.omitted_buckets > 0 {
+        let shown = budget.buckets.len();
+        let total = shown + budget.omitted_buckets;
+        print_warning(&format!("only the {shown} lowest balances of {total} are shown"));
+    }
     if query_args.json {
         return Ok(format!("{:#}\n", received_list(&text, "budgets")?[index]));
     }
-    Ok(format_budget(&budgets[index]))
+    Ok(format_budget(budget))
 }
 
 /// Fetches all budgets, and warns if a region's usage is missing from them.

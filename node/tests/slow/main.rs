@@ -8,6 +8,7 @@ mod agents;
 mod ample_budgets;
 mod azure;
 mod billing;
+mod budget_list;
 mod budget_overrides;
 mod budget_reservations;
 mod bursts;

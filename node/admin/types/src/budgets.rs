@@ -69,8 +69,10 @@ pub struct BudgetStatus {
     pub whole_ms: Option<u64>,
     /// The amount reserved for each region.
     pub reserved: BTreeMap<String, u64>,
-    /// At most 1,000 buckets of the current window.
+    /// The buckets of the current window. Of more than 1,000, only the 1,000 with the lowest balances are listed.
     pub buckets: Vec<BucketStatus>,
+    /// How many buckets are not listed. The totals include them.
+    pub omitted_buckets: usize,
 }
 
 /// One bucket of a budget. Times are in Unix milliseconds.
