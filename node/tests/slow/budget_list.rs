@@ -1,5 +1,6 @@
 //! The list of a budget's buckets.
 
+use futures_util::future::join_all;
 use tollgate_harness::{Gateway, Process, TestRequest, until};
 
 const BUDGET: &str = "kind: Budget
@@ -11,9 +12,13 @@ spec: {per: ['header:x-user'], unit: requests, limit: 50, window: {lifetime: tru
 async fn a_long_list_keeps_the_lowest_balances_and_says_that_it_is_cut() {
     let gateway = Gateway::start(BUDGET).await;
     // The last user spends the most.
-    for user in (0..1_002).chain([1_001]) {
+    let users: Vec<u32> = (0..1_002).chain([1_001]).collect();
+    let call = async |user: &u32| {
         let request = TestRequest::chat("tollgate-demo").header("x-user", &format!("u{user}"));
         gateway.send(&request).await.expect(200);
+    };
+    for at_once in users.chunks(50) {
+        join_all(at_once.iter().map(&call)).await;
     }
 
     let budget = until("the usage", async || {
