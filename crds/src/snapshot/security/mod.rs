@@ -9,6 +9,7 @@
 mod access;
 mod access_rules;
 mod allowlist;
+mod consumer;
 mod consumers;
 mod cors;
 mod csrf;
@@ -20,7 +21,8 @@ mod teams;
 pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
 pub use access_rules::{AccessRequest, AccessRules};
 pub use allowlist::{Allowlist, Forbidden};
-pub use consumers::{Consumer, ConsumerTable, KeyDetails, KeyRecord, KeyRejection};
+pub use consumer::{Consumer, KeyDetails, KeyRecord};
+pub use consumers::{ConsumerTable, KeyRejection};
 pub use cors::Cors;
 pub use csrf::Csrf;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
