@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use tollgate_cluster::member::Member;
+use tollgate_cluster::state::State;
 use tollgate_cluster::wallet::NodeWallet;
-use tollgate_config::ActiveConfig;
+use tollgate_config::{ActiveConfig, resource_map};
 use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -321,7 +322,7 @@ fn find_bucket(
     let name = compiled.budget.name.as_str();
     // Cache the budget if it is missing, or if the cached entry is for another version of it.
     if budgets.get(name).is_none_or(|cached| !Arc::ptr_eq(&cached.compiled, compiled)) {
-        let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
+        let id = member.node.replica().with_state(|state| registered_id(state, name));
         let id = id.ok_or_else(|| LocalBucketError::NotRegistered { budget: compiled.resource.clone() })?;
         let cached_budget =
             CachedBudget { compiled: Arc::clone(compiled), id, local_buckets: HashMap::new() };
@@ -366,6 +367,18 @@ fn find_bucket(
         *count += 1;
     }
     Ok(bucket)
+}
+
+/// The ID under which the quota state counts a budget, or `None` if the leader has yet to register it.
+///
+/// A retired budget still serves requests whose configuration is from before its removal. But once a Budget of its name
+/// is stored again, the leader may be about to replace it, because its spend is that of a deleted key.
+fn registered_id(state: &State, name: &str) -> Option<BudgetId> {
+    let (id, budget) = state.quota().budget(name)?;
+    let is_stored = |(namespace, name)| {
+        state.resources().resource(&resource_map::key("Budget", namespace, name)).is_some()
+    };
+    if budget.is_retired() && name.split_once('/').is_some_and(is_stored) { None } else { Some(id) }
 }
 
 /// Whether the quota state limits a bucket to its configured override, or to less.

@@ -1,7 +1,10 @@
 //! A key from its creation to its deletion, through the admin API.
 
+use std::cell::Cell;
+
 use serde_json::{Value, json};
 use tollgate_harness::{TestRequest, until};
+use tollgate_identity::secret;
 
 use super::{Shop, authorized};
 
@@ -176,6 +179,48 @@ async fn a_reused_id_starts_at_zero_and_a_neighbor_keeps_its_spend() {
         shop.key("revoke", json!({"id": "a"})).await;
     }
     assert_eq!(shop.chats(&neighbor, "small").await, [429]);
+}
+
+/// A key is accepted a moment before the quota state has replaced the deleted key's budget.
+#[tokio::test]
+async fn the_very_first_request_of_a_reused_id_gets_the_new_budget() {
+    let shop = Shop::start(&[]).await;
+    shop.create(json!({"id": "keeps-authentication-on"})).await;
+    for round in 0..10 {
+        let (key, hash) = secret::generate(secret::KEY_PREFIX);
+        let first_status = async {
+            loop {
+                let [status] = shop.chats(&key, "small").await;
+                if status != 401 {
+                    return status;
+                }
+            }
+        };
+        let creation = shop.key("create", json!({"id": "a", "hash": hash, "limits": {"budget": 1}}));
+        let (status, _) = tokio::join!(first_status, creation);
+        assert_eq!([status, shop.chats::<1>(&key, "small").await[0]], [200, 429], "round {round}");
+        shop.key("revoke", json!({"id": "a"})).await;
+    }
+}
+
+/// The quota state can retire a budget while requests still use the configuration that has it.
+#[tokio::test]
+async fn a_limit_is_added_and_removed_without_failing_a_request() {
+    let shop = Shop::start(&[]).await;
+    let key = shop.create(json!({"id": "a"})).await;
+    let is_done = Cell::new(false);
+    let changes = async {
+        for budget in [json!(100_000), Value::Null].iter().cycle().take(20) {
+            shop.key("update", json!({"id": "a", "limits": {"budget": budget}})).await;
+        }
+        is_done.set(true);
+    };
+    let requests = async {
+        while !is_done.get() {
+            assert_eq!(shop.chats(&key, "small").await, [200]);
+        }
+    };
+    tokio::join!(changes, requests);
 }
 
 #[tokio::test]
