@@ -50,7 +50,7 @@ pub(crate) struct Renewal {
 pub enum ConfigAge {
     /// It may.
     Current,
-    /// It may once it serves a revision that it has only just heard of.
+    /// It may soon: it has only just heard of a revision, or asked the leader for one.
     CatchingUp,
     /// It may not.
     Outdated,
@@ -73,6 +73,8 @@ struct Renewals {
     pending: VecDeque<Pending>,
     /// The partition timeout that the regional group has now, once it has said so.
     partition_ms: Option<u64>,
+    /// Since when the wallet has followed the global one, if it does.
+    following_since: Option<NodeTime>,
 }
 
 #[derive(Debug)]
@@ -90,12 +92,18 @@ impl Freshness {
     /// Adds the newest renewal. It replaces the earlier ones even if it ends sooner, as a shortened permit does.
     pub(super) fn renew(&self, renewal: Renewal, now: NodeTime) {
         let mut renewals = self.renewals.lock();
-        let pending = &mut renewals.pending;
-        let is_full = pending.len() >= MAX_PENDING;
-        match pending.back_mut() {
-            Some(last) if is_full || last.renewal.revision == renewal.revision => last.renewal = renewal,
-            Some(_) | None => pending.push_back(Pending { renewal, since: now }),
-        }
+        renewals.following_since = None;
+        renewals.push(renewal, now);
+        self.update(&mut renewals);
+    }
+
+    /// Takes over the global wallet's deadline. That wallet sends no heartbeats beside a group of three, so its deadline
+    /// has usually passed when the group becomes a pair. Requests then wait for its next response.
+    pub(super) fn follow(&self, global: &Self, now: NodeTime) {
+        let renewal = Renewal { until: global.deadline(), ..Renewal::default() };
+        let mut renewals = self.renewals.lock();
+        renewals.following_since.get_or_insert(now);
+        renewals.push(renewal, now);
         self.update(&mut renewals);
     }
 
@@ -114,9 +122,10 @@ impl Freshness {
         }
         let mut renewals = self.renewals.lock();
         self.update(&mut renewals);
+        let waiting_since = renewals.following_since.or(renewals.pending.front().map(|oldest| oldest.since));
         if self.is_current(now) {
             ConfigAge::Current
-        } else if renewals.pending.front().is_some_and(|oldest| now.since(oldest.since) < CATCH_UP_MS) {
+        } else if waiting_since.is_some_and(|since| now.since(since) < CATCH_UP_MS) {
             ConfigAge::CatchingUp
         } else {
             ConfigAge::Outdated
@@ -124,7 +133,7 @@ impl Freshness {
     }
 
     /// Until when the node may admit requests with the configuration that it serves now.
-    pub(super) fn deadline(&self) -> NodeTime {
+    fn deadline(&self) -> NodeTime {
         self.update(&mut self.renewals.lock());
         NodeTime(self.until_ms.load(Ordering::Acquire))
     }
@@ -142,6 +151,16 @@ impl Freshness {
         let shortened_ms =
             renewals.partition_ms.map_or(0, |partition_ms| permit_ms.saturating_sub(partition_ms));
         self.until_ms.store(until.0.saturating_sub(shortened_ms), Ordering::Release);
+    }
+}
+
+impl Renewals {
+    fn push(&mut self, renewal: Renewal, now: NodeTime) {
+        let is_full = self.pending.len() >= MAX_PENDING;
+        match self.pending.back_mut() {
+            Some(last) if is_full || last.renewal.revision == renewal.revision => last.renewal = renewal,
+            Some(_) | None => self.pending.push_back(Pending { renewal, since: now }),
+        }
     }
 }
 
@@ -194,6 +213,29 @@ mod tests {
                 freshness.renew(response(revision, NodeTime(until_s * 1_000)), now);
             }
             assert_eq!(freshness.age(now), expected, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_new_pair_waits_briefly_for_the_global_wallets_response() {
+        let [global, pair] = [(); 2].map(|()| Freshness::new(ServedRevision::default()));
+        pair.renew(response(0, NodeTime(600_000)), NodeTime(0));
+        #[rustfmt::skip]
+        let rows = [
+            // second  the global wallet's new deadline
+            (100,      None,       CatchingUp, "the group has become a pair"),
+            (102,      None,       CatchingUp, "the heartbeat is on its way"),
+            (103,      None,       Outdated,   "the leader does not respond"),
+            (104,      Some(134),  Current,    "now it does"),
+            (134,      None,       Outdated,   "a later silence gets no wait"),
+        ];
+        for (second, until_s, expected, why) in rows {
+            let now = NodeTime(second * 1_000);
+            if let Some(until_s) = until_s {
+                global.renew(response(0, NodeTime(until_s * 1_000)), now);
+            }
+            pair.follow(&global, now);
+            assert_eq!(pair.age(now), expected, "{why}");
         }
     }
 

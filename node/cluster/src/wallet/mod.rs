@@ -262,7 +262,7 @@ impl NodeWallet {
 
     /// Lets this wallet pay under strict budgets for exactly as long as `other` may.
     pub(crate) fn renew_like(&self, other: &Self) {
-        self.renew(Renewal { until: other.shared.freshness.deadline(), ..Renewal::default() });
+        self.shared.freshness.follow(&other.shared.freshness, clock::now());
     }
 
     /// Stops immediately, as a crash would. The next run reports the remaining usage.

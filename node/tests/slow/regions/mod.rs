@@ -218,6 +218,29 @@ async fn a_pair_serves_for_thirty_seconds_of_a_partition_and_no_longer() {
 }
 
 #[tokio::test]
+async fn no_request_fails_when_a_group_becomes_a_pair() {
+    let (_mock_provider, cluster) = start(&["eu", "us", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    // The nodes of a group of three send the leader no heartbeats, so its last response to them expires.
+    tokio::time::sleep(Duration::from_secs(31)).await;
+
+    let shrink = async {
+        assert_eq!(command(&cluster, 3, &["node", "leave"]).await.0, 0);
+        wait_for_us_region(&cluster, is_open_pair).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    };
+    let requests = async {
+        for number in 0.. {
+            node(&cluster, 2).send(&chat(&format!("user-{}", number / 3))).await.expect(200);
+        }
+    };
+    tokio::select! {
+        () = shrink => {}
+        () = requests => {}
+    }
+}
+
+#[tokio::test]
 async fn a_pair_gets_a_third_voter_when_its_region_grows() {
     let (_mock_provider, mut cluster) = start(&["eu", "us", "us"], "").await;
     wait_for_us_region(&cluster, is_open_pair).await;
