@@ -71,5 +71,6 @@ pub use snapshot::{
     Verdict, certificate_names, is_pool, key_identity,
 };
 pub use snapshot::{BodyMode, DirectionMode, ProcessingMode, Processor, ProcessorPolicy, ProcessorTable};
+pub use snapshot::{Spellings, folded, is_invisible};
 pub use tls_provider::tls_provider;
 pub use variable_names::is_unexpanded_variable;

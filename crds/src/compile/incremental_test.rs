@@ -6,9 +6,10 @@ use std::ops::Range;
 use std::thread;
 
 use http::{HeaderMap, Method};
+use tollgate_ratelimit::selector::Dimension;
 
 use super::*;
-use crate::snapshot::BudgetRequest;
+use crate::snapshot::{BudgetRequest, Spellings};
 use crate::{API_SERVER, compile_with, parse_as_is};
 
 const NAMESPACES: [&str; 3] = ["default", "apps", "labs"];
@@ -163,6 +164,11 @@ fn describe(snapshot: &Snapshot, problems: &[Problem]) -> String {
     let mut text = format!("{snapshot}{problems:#?}\n{:?}\n{flags:?}\n", snapshot.references);
     for budget in budgets.all() {
         writeln!(text, "{:?}", budget.overrides).unwrap();
+    }
+    for dimension in [Dimension::Team, Dimension::User] {
+        let of_consumers: Vec<_> = consumers.names(dimension.clone(), Spellings::All).collect();
+        let of_policies: Vec<_> = snapshot.names_in_policies(dimension, Spellings::All).collect();
+        writeln!(text, "{of_consumers:?} {of_policies:?}").unwrap();
     }
     for (key, subject) in KEYS.iter().zip(NAMES) {
         writeln!(

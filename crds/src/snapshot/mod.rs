@@ -23,6 +23,7 @@ mod matching;
 mod mcp;
 mod model_override;
 mod models;
+mod name_index;
 mod network;
 mod objects;
 mod policy;
@@ -78,6 +79,7 @@ pub use mcp::{
     Verdict,
 };
 pub use model_override::ModelOverride;
+pub use name_index::{Spellings, folded, is_invisible};
 pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use policy::{Caller, Destination, Policy};

@@ -14,6 +14,8 @@ use tollgate_ratelimit::selector::{Dimension, RequestAttributes};
 use super::budget_index::BudgetIndex;
 use super::budgets::CompiledBudget;
 use super::request::{AddressText, BudgetRequest, FormattedValues, to_limiter_attributes};
+use crate::snapshot::name_index::{NameIndex, Spellings};
+use crate::snapshot::policy_names::selected_names;
 use crate::snapshot::{ResourceName, Snapshot};
 
 /// All budgets.
@@ -21,8 +23,10 @@ use crate::snapshot::{ResourceName, Snapshot};
 pub struct BudgetTable {
     /// The valid budgets.
     by_name: OrdMap<Box<str>, Shared>,
-    /// The names of the valid budgets that have temporary overrides.
-    temporary: OrdSet<Box<str>>,
+    /// The names of the valid budgets that have overrides, including temporary ones.
+    overridden: OrdSet<Box<str>>,
+    /// The organizations, teams and users that the valid budgets match.
+    caller_names: NameIndex,
     /// The valid budgets, indexed by the requests that they may cover.
     valid: BudgetIndex,
     /// Invalid budgets, except for shadow budgets. Requests that they match are refused, because the balance is
@@ -143,6 +147,20 @@ impl BudgetTable {
         self.by_name.values().map(|Shared(budget)| budget)
     }
 
+    /// Returns the valid budgets that have overrides, ordered by name.
+    pub fn with_overrides(&self) -> impl Iterator<Item = &Arc<CompiledBudget>> {
+        self.overridden.iter().filter_map(|name| self.get(name))
+    }
+
+    /// Returns the distinct patterns of the valid budgets for organizations, teams or users.
+    pub(in crate::snapshot) fn caller_names<'a>(
+        &'a self,
+        dimension: Dimension,
+        wanted: Spellings<'a>,
+    ) -> impl Iterator<Item = &'a str> {
+        self.caller_names.find(dimension, wanted)
+    }
+
     /// Returns the distinct model patterns of the valid budgets.
     pub fn model_patterns(&self) -> impl Iterator<Item = &str> {
         self.model_patterns.keys().map(String::as_str)
@@ -176,8 +194,8 @@ impl BudgetTable {
     /// them ends. Call it once, on a table as it was compiled.
     pub fn apply_temporary(&mut self, now_s: u64) -> Option<u64> {
         let mut ends = Vec::new();
-        for name in self.temporary.clone() {
-            let Some(compiled) = self.get(&name).cloned() else { continue };
+        let temporary = self.with_overrides().filter(|compiled| !compiled.temporary_overrides.is_empty());
+        for compiled in temporary.cloned().collect::<Vec<_>>() {
             let mut current = CompiledBudget::clone(&compiled);
             let running = compiled.temporary_overrides.iter().filter(|(_, one)| now_s < one.until_s);
             for (key, temporary) in running {
@@ -220,9 +238,10 @@ impl BudgetTable {
         let name = budget.budget.name.as_str();
         self.valid.insert(budget);
         self.by_name.insert(name.into(), Shared(Arc::clone(budget)));
-        if !budget.temporary_overrides.is_empty() {
-            self.temporary.insert(name.into());
+        if !budget.overrides.is_empty() || !budget.temporary_overrides.is_empty() {
+            self.overridden.insert(name.into());
         }
+        self.caller_names.add(selected_names(&budget.budget.covers));
         for pattern in budget.model_patterns() {
             *self.model_patterns.entry(pattern.clone()).or_default() += 1;
         }
@@ -241,7 +260,8 @@ impl BudgetTable {
         let name = budget.budget.name.as_str();
         self.valid.remove(budget);
         self.by_name.remove(name);
-        self.temporary.remove(name);
+        self.overridden.remove(name);
+        self.caller_names.remove(selected_names(&budget.budget.covers));
         for pattern in budget.model_patterns() {
             // Decrement the pattern's count, and leave it out if no budget has it any more.
             if let Some(count) = self.model_patterns.remove(pattern)

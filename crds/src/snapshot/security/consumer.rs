@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tollgate_ratelimit::selector::Dimension;
+
 use super::{Allowlist, KeySuccessors, Team};
 use crate::snapshot::ResourceName;
 
@@ -67,6 +69,18 @@ pub struct KeyDetails {
     pub metadata: Option<Box<str>>,
     /// When it was created, in Unix seconds.
     pub created_s: Option<u64>,
+}
+
+impl Consumer {
+    /// Its organization, team and user, as far as it has them.
+    pub(super) fn caller_names(&self) -> impl Iterator<Item = (Dimension, &str)> {
+        let all = [
+            (Dimension::Organization, &self.organization),
+            (Dimension::Team, &self.team),
+            (Dimension::User, &self.user),
+        ];
+        all.into_iter().filter_map(|(dimension, name)| Some((dimension, name.as_deref()?)))
+    }
 }
 
 impl KeyRecord {

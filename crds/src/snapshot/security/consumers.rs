@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use ring::digest::{SHA256, digest};
+use tollgate_ratelimit::selector::Dimension;
 
 use super::{Consumer, KeyRecord};
 use crate::snapshot::ResourceName;
+use crate::snapshot::name_index::{NameIndex, Spellings};
 
 /// The reason why an API key is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +36,8 @@ pub struct ConsumerTable {
     /// The consumers by token issuer, and then by subject.
     by_subject: OrdMap<String, OrdMap<String, Arc<Consumer>>>,
     by_name: OrdMap<Box<str>, Arc<Consumer>>,
+    /// The consumers' organizations, teams and users.
+    names: NameIndex,
     auth_required: bool,
 }
 
@@ -102,6 +106,11 @@ impl ConsumerTable {
     /// Returns all consumers, ordered by name.
     pub fn all(&self) -> impl ExactSizeIterator<Item = &Arc<Consumer>> {
         self.by_name.values()
+    }
+
+    /// The distinct organizations, teams or users of the consumers.
+    pub fn names<'a>(&'a self, dimension: Dimension, wanted: Spellings<'a>) -> impl Iterator<Item = &'a str> {
+        self.names.find(dimension, wanted)
     }
 
     /// The issuers of the Consumers' subjects. An issuer stays in this list after its last subject is removed.
@@ -235,12 +244,16 @@ impl Hash for Digest {
 impl ConsumerTable {
     /// Adds a consumer. Its credentials are added separately.
     pub(crate) fn add(&mut self, consumer: &Arc<Consumer>) {
+        self.remove(&consumer.full_name);
         self.by_name.insert(consumer.full_name.as_str().into(), Arc::clone(consumer));
+        self.names.add(consumer.caller_names());
     }
 
     /// Removes a consumer. Its credentials are removed separately.
     pub(crate) fn remove(&mut self, full_name: &str) -> Option<Arc<Consumer>> {
-        self.by_name.remove(full_name)
+        let consumer = self.by_name.remove(full_name)?;
+        self.names.remove(consumer.caller_names());
+        Some(consumer)
     }
 
     /// Adds an API key. If the key is already registered, the first owner keeps it.

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use tollgate_crds::{CompiledBudget, Snapshot};
+use tollgate_crds::{CompiledBudget, Snapshot, Spellings, folded};
 
-use super::resolve::{Kind, Resolved, folded, resolve};
+use super::resolve::{Kind, Resolved, resolve};
 use crate::bucket_values::only_value;
 
 /// An index of the known names of one kind, for resolving the many names of a file.
@@ -18,22 +18,27 @@ pub(crate) struct KnownNames<'a> {
 
 /// Resolves one name against all that the configuration knows.
 pub(crate) fn resolve_in(snapshot: &Snapshot, kind: Kind, typed: &str) -> Resolved {
-    resolve(kind, typed, sign_in_spelling(snapshot, kind, typed).into_iter().chain(all(snapshot, kind)))
+    let tidy = kind.tidy(typed);
+    // Tidying makes another name out of `Ann <ann@example.com>`.
+    let other_name = Some(typed).filter(|typed| folded(typed).ne(folded(&tidy)));
+    let names = other_name.into_iter().chain([tidy.as_str()]);
+    let candidates = names.flat_map(|name| known(snapshot, kind, Spellings::Of(name)));
+    resolve(kind, typed, sign_in_spelling(snapshot, kind, typed).into_iter().chain(candidates))
 }
 
 /// The teams that have a Team or a Consumer.
 pub(crate) fn declared_teams(snapshot: &Snapshot) -> impl Iterator<Item = &str> {
-    let of_consumers = snapshot.consumers.all().filter_map(|consumer| consumer.team.as_deref());
+    let of_consumers = snapshot.consumers.names(Kind::Team.dimension(), Spellings::All);
     snapshot.teams.all().map(|(name, _)| name.as_str()).chain(of_consumers)
 }
 
 impl<'a> KnownNames<'a> {
     pub(crate) fn new(snapshot: &'a Snapshot, kind: Kind) -> Self {
-        let mut known = Self { kind, snapshot, by_folded: HashMap::new() };
-        for name in all(snapshot, kind) {
-            known.add(&name);
+        let mut names = Self { kind, snapshot, by_folded: HashMap::new() };
+        for name in known(snapshot, kind, Spellings::All) {
+            names.add(&name);
         }
-        known
+        names
     }
 
     /// Like [`resolve_in`]. A new name is known from then on, so that its later spellings mean the same.
@@ -54,22 +59,24 @@ impl<'a> KnownNames<'a> {
     }
 }
 
-/// The known names, with repetitions. Those of policies come first, so that a name with several spellings resolves to
-/// one that has limits.
-fn all(snapshot: &Snapshot, kind: Kind) -> impl Iterator<Item = Cow<'_, str>> {
-    let of_policies = snapshot.names_in_policies(kind.dimension()).map(Cow::from);
-    let budgets = snapshot.quota.budgets.all();
+/// The known names, with repetitions. It has at least the `wanted` ones. Those of policies come first, so that a name
+/// with several spellings resolves to one that has limits.
+fn known<'a>(
+    snapshot: &'a Snapshot,
+    kind: Kind,
+    wanted: Spellings<'a>,
+) -> impl Iterator<Item = Cow<'a, str>> {
+    let of_policies = snapshot.names_in_policies(kind.dimension(), wanted).map(Cow::from);
+    let budgets = snapshot.quota.budgets.with_overrides();
     let of_overrides = budgets.flat_map(move |budget| overridden(budget, kind)).map(Cow::from);
 
-    let of_consumers = snapshot.consumers.all().map(|one| (&one.organization, &one.team, &one.user));
-    let grants = snapshot.admin_tokens.all().map(|token| &token.grant);
-    let of_tokens = grants.map(|grant| (&grant.organization, &grant.team, &grant.user));
-    let of_callers = of_consumers.chain(of_tokens).filter_map(move |(organization, team, user)| match kind {
-        Kind::Organization => organization.as_deref(),
-        Kind::Team => team.as_deref(),
-        Kind::User => user.as_deref(),
+    let of_consumers = snapshot.consumers.names(kind.dimension(), wanted);
+    let of_tokens = snapshot.admin_tokens.all().filter_map(move |token| match kind {
+        Kind::Organization => token.grant.organization.as_deref(),
+        Kind::Team => token.grant.team.as_deref(),
+        Kind::User => token.grant.user.as_deref(),
     });
-    of_policies.chain(of_overrides).chain(of_callers.map(Cow::from))
+    of_policies.chain(of_overrides).chain(of_consumers.chain(of_tokens).map(Cow::from))
 }
 
 /// The names for which a budget has an override.

@@ -6,6 +6,8 @@
 mod known;
 mod resolve;
 
+use tollgate_crds::is_invisible;
+
 pub(super) use self::known::{KnownNames, declared_teams, resolve_in};
 pub(super) use self::resolve::{Kind, Resolved, resolve};
 
@@ -28,11 +30,6 @@ pub(super) enum NameError {
 /// Removes the invisible characters and the outer spaces that come with pasted text.
 pub(super) fn clean(text: &str) -> String {
     text.replace(is_invisible, "").replace(['\u{a0}', '\u{202f}'], " ").trim().to_owned()
-}
-
-const fn is_invisible(letter: char) -> bool {
-    let is_direction_mark = matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}');
-    is_direction_mark || matches!(letter, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
 
 /// Reads a team's name.

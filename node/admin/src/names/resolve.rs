@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use tollgate_crds::folded;
 use tollgate_ratelimit::selector::Dimension;
 
-use super::{address, clean, is_invisible};
+use super::{address, clean};
 
 /// What a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,14 +100,6 @@ impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.dimension().fmt(f)
     }
-}
-
-/// The characters that all spellings of a name share: its words in lower case, each after one space. It is lazy, so
-/// comparing a name with those of all Consumers allocates nothing.
-pub(super) fn folded(name: &str) -> impl Iterator<Item = char> {
-    let words = name.split_whitespace().filter(|word| !word.chars().all(is_invisible));
-    let letters = words.flat_map(|word| std::iter::once(' ').chain(word.chars()));
-    letters.filter(|letter| !is_invisible(*letter)).flat_map(char::to_lowercase)
 }
 
 #[cfg(test)]
