@@ -33,7 +33,7 @@ const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// For this long after a configuration change, readers wait for the quota state to follow it.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(5);
-const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Max budgets in one read of the quota state, and in one Raft log entry.
 const CHUNK_BUDGETS: usize = 1_000;
 /// If an entry has more commands, only their number is logged.

@@ -134,10 +134,8 @@ async fn submit(
     let Outcome { added, repeated, warnings } = last.into_inner();
     change.warnings.extend(warnings);
 
-    // The key's budgets must have ended before the caller can use its name again.
-    if removal.is_some() {
-        wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
-    }
+    // The response describes a new key's budgets. Those of a removed key must end before its name is used again.
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     // Waiting for the other nodes also makes a new key work on all of them at once.
     let nodes = revocation::confirm(admin, change.revision).await;
     let added = added.map(|added| AddedKey { key: generated, ..added });
@@ -189,7 +187,7 @@ async fn name_hashed_key(
             ));
         }
         return Err(ApiError::not_found(
-            "no key has this value. To name a key, use CONSUMER/KEY, as shown by `tollgate key list`",
+            "no key has this value. To name a key, use its ID or CONSUMER/KEY, as shown by `tollgate key list`",
         )
         .with_code(ErrorCode::KeyNotFound));
     };

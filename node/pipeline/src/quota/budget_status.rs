@@ -16,6 +16,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{LocalBucket, Terms};
 use tollgate_ratelimit::window::{Refill, Window};
 
+use super::local_buckets::registered_id;
 use super::remaining::{Remaining, remaining};
 use super::request_buckets::RequestBucket;
 
@@ -141,7 +142,8 @@ pub(super) fn budget_status(
 pub fn budget_status_of_key(member: &Member, compiled: &CompiledBudget, key: &str) -> Option<BudgetStatus> {
     let (name, limit, is_open) = member.node.replica().with_state(|state| {
         let quota_state = state.quota();
-        let (id, budget) = quota_state.budget(&compiled.budget.name)?;
+        let id = registered_id(state, &compiled.budget.name)?;
+        let (_, budget) = quota_state.budget(&compiled.budget.name)?;
         let name = BucketName { budget: id, key: Key(key.into()) };
         let span = budget.window.span_at(stamp().max(quota_state.now()))?;
         let is_open = quota_state.bucket(&name, span.start).is_some();

@@ -373,7 +373,7 @@ fn find_bucket(
 ///
 /// A retired budget still serves requests whose configuration is from before its removal. But once a Budget of its name
 /// is stored again, the leader may be about to replace it, because its spend is that of a deleted key.
-fn registered_id(state: &State, name: &str) -> Option<BudgetId> {
+pub(super) fn registered_id(state: &State, name: &str) -> Option<BudgetId> {
     let (id, budget) = state.quota().budget(name)?;
     let is_stored = |(namespace, name)| {
         state.resources().resource(&resource_map::key("Budget", namespace, name)).is_some()

@@ -203,6 +203,20 @@ async fn the_very_first_request_of_a_reused_id_gets_the_new_budget() {
     }
 }
 
+#[tokio::test]
+async fn a_new_key_is_described_with_its_own_budget() {
+    let shop = Shop::start(&[]).await;
+    for round in 0..10 {
+        let created = shop.key("create", json!({"id": "a", "limits": {"budget": 1}})).await;
+        assert!(
+            created["spent_usd"] == "0.00" && created["resets_at"].is_string(),
+            "round {round}: {created}"
+        );
+        assert_eq!(shop.chats(created["key"].as_str().unwrap(), "small").await, [200]);
+        shop.key("revoke", json!({"id": "a"})).await;
+    }
+}
+
 /// The quota state can retire a budget while requests still use the configuration that has it.
 #[tokio::test]
 async fn a_limit_is_added_and_removed_without_failing_a_request() {
