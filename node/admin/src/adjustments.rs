@@ -289,6 +289,12 @@ fn top_up_key(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Key,
         return Ok(Key::default());
     }
     let no_match = match select_buckets(context, selector) {
+        Ok(buckets)
+            if buckets.is_empty()
+                && let Some(key) = new_bucket::only_key(context) =>
+        {
+            return Ok(key);
+        }
         Ok(buckets) => {
             let [only] = buckets.as_slice() else {
                 return Err(selector_error(context.budget, selector, &buckets));

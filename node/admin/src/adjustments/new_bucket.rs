@@ -10,6 +10,7 @@ use tollgate_ratelimit::budget::Key;
 use tollgate_ratelimit::selector::{Dimension, matches_name};
 
 use super::{BudgetContext, Operator};
+use crate::bucket_values::only_value;
 use crate::names::{self, Kind};
 
 /// The key that `selector` names. Returns `None` if a value is missing or may be a typo, or if the operator may not see
@@ -29,6 +30,18 @@ pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, sel
             None => return None,
         };
         values.push(value);
+    }
+    let key = Key::from_values(values.iter().map(String::as_str)).ok()?;
+    operator.selection.has_bucket(budget, &key).then_some(key)
+}
+
+/// The only key of a budget that is for one organization, team or user. Returns `None` for any other budget, or if the
+/// operator may not see the bucket.
+pub(super) fn only_key(BudgetContext { operator, budget, .. }: BudgetContext<'_>) -> Option<Key> {
+    let mut values = Vec::new();
+    for dimension in &budget.per {
+        Kind::of(dimension)?;
+        values.push(only_value(budget, &Key::default(), dimension)?);
     }
     let key = Key::from_values(values.iter().map(String::as_str)).ok()?;
     operator.selection.has_bucket(budget, &key).then_some(key)

@@ -67,6 +67,20 @@ async fn a_url_a_price_and_a_budget_need_no_manifest() {
 }
 
 #[tokio::test]
+async fn the_budget_of_one_team_is_topped_up_before_its_first_request() {
+    let shop = Shop::start(&[]).await;
+    shop.run("team set ads/eu --budget 1 --member-budget 1", 0).await;
+    let key = shop.create(json!({"consumer": "app", "team": "ads/eu"})).await;
+    let names = shop.names("Budget").await;
+    let [members, team] = &names[..] else { panic!("{names:?}") };
+
+    // The members' budget has a bucket for each user.
+    assert!(shop.run(&format!("budget credit {members} 1USD --reason r"), 1).await.contains("for: "));
+    shop.run(&format!("budget credit {team} 1USD --reason r"), 0).await;
+    assert_eq!(shop.chats(&key, "small").await, [200, 200, 429]);
+}
+
+#[tokio::test]
 async fn an_export_changes_nothing_here_and_gives_another_cluster_the_same_keys() {
     let (shop, other) = (Shop::start(&[]).await, Shop::start(&[]).await);
     let metadata = json!({"note": "${HOME} costs $5"});
