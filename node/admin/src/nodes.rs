@@ -186,8 +186,15 @@ fn node_id(text: &str) -> Result<u64, ApiError> {
 /// ledger segments.
 pub(super) async fn leave(AdminRequest { admin, .. }: AdminRequest) -> Result<Accepted<Leaving>, ApiError> {
     admin.gateway.history.archiver.check_can_leave().map_err(ApiError::conflict)?;
-    admin.gateway.member.request_leave().map_err(ApiError::conflict)?;
-    Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
+    let member = &admin.gateway.member;
+    let warning = member.partition_reason().map(|reason| {
+        format!(
+            "{reason}. The node stops, but cannot leave the cluster without a quorum. Keep its data directory, \
+             and start it again with the other nodes"
+        )
+    });
+    member.request_leave().map_err(ApiError::conflict)?;
+    Ok(Json(Leaving { leaving: member.node.id(), warning }))
 }
 
 /// Writes a Raft snapshot of the applied state. The node loads it on its next start.

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use http::Method;
 use serde_json::json;
-use tollgate_admin_types::nodes::{NodeStatus, TimeRepair};
+use tollgate_admin_types::nodes::{Leaving, NodeStatus, TimeRepair};
 
 use super::admin_client::call_admin;
-use super::output::{align, fetch, parse_response, print_result, show};
+use super::output::{align, fetch, parse_response, print_result, print_warning, show};
 use super::regions;
 use super::times::format_time;
 use crate::settings::{AdminArgs, NodeCommand, QueryArgs};
@@ -17,7 +17,7 @@ pub(crate) fn run(command: &NodeCommand) -> ExitCode {
         NodeCommand::List(query_args) => {
             show(query_args, "/v1/nodes", |nodes: &Vec<NodeStatus>| format_nodes(nodes))
         }
-        NodeCommand::Leave(target) => print_result(call_admin(target, Method::POST, "/v1/nodes/leave")),
+        NodeCommand::Leave(target) => print_result(leave(target)),
         NodeCommand::Promote { node, target } => print_result(node_action(target, node, "promote")),
         NodeCommand::Forget { node, target } => print_result(node_action(target, node, "forget")),
         NodeCommand::Recover { confirm, query_args } => {
@@ -28,6 +28,14 @@ pub(crate) fn run(command: &NodeCommand) -> ExitCode {
             print_result(repair_time(query_args, &format!("/v1/cluster/repair-time?confirm={confirm}")))
         }
     }
+}
+
+fn leave(target: &AdminArgs) -> Result<String, String> {
+    let text = call_admin(target, Method::POST, "/v1/nodes/leave")?;
+    if let Leaving { warning: Some(warning), .. } = parse_response(&text)? {
+        print_warning(&warning);
+    }
+    Ok(text)
 }
 
 /// Fails if a repair is needed and was not confirmed.

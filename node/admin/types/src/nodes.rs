@@ -123,6 +123,9 @@ pub struct PromotionPending {
 #[serde(default)]
 pub struct Leaving {
     pub leaving: u64,
+    /// Why the node will probably stop without having left.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// The node that has written a snapshot, and the last log entry in it.

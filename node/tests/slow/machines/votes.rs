@@ -2,7 +2,7 @@
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::process::Signal;
-use tollgate_harness::{WAIT_TIMEOUT, until, until_within};
+use tollgate_harness::{Process, TestRequest, WAIT_TIMEOUT, until, until_within};
 
 use super::{budget, hide_from_gossip, members, node, serve, serve_one, show_late, wait_for_budget};
 
@@ -106,4 +106,23 @@ async fn a_node_that_cannot_report_its_usage_stays_a_member_with_it() {
 
     cluster.restart(1).await;
     assert_eq!(node(&cluster, 0).ledger_row("tollgate-demo", 4).await["requests"], 4);
+}
+
+#[tokio::test]
+async fn only_a_node_without_a_quorum_warns_that_it_cannot_leave() {
+    let mut cluster = Cluster::with_voters(1, 1, "").await;
+    cluster.add_learner().await;
+    cluster.add_learner().await;
+    let leave = async |cluster: &Cluster, index| {
+        let admin = node(cluster, index).admin.address.to_string();
+        let (code, output) = Process::run(&["node", "leave", "--admin", &admin], &[]).await;
+        assert_eq!(code, 0, "{output}");
+        output.contains("cannot leave the cluster without a quorum")
+    };
+    assert!(!leave(&cluster, 1).await);
+
+    cluster.kill(0);
+    let readiness = async || node(&cluster, 2).admin.send(&TestRequest::get("/readyz")).await;
+    until("the lost quorum", async || readiness().await.text().contains("voters").then_some(())).await;
+    assert!(leave(&cluster, 2).await);
 }
