@@ -109,7 +109,9 @@ mod tests {
             ]
             .concat();
         }
-        let resources: Vec<_> = crate::parse_as_is("a", &text).0.into_iter().map(Arc::new).collect();
+        let (resources, problems) = crate::parse("a", &text, &|_| None);
+        assert_eq!(problems, []);
+        let resources: Vec<_> = resources.into_iter().map(Arc::new).collect();
         let settings = CompileSettings::default();
         let added = resources.iter().map(|new| Replacement { old: None, new: Some(Arc::clone(new)) });
         let mut compilation = Compilation::default().update(&added.collect::<Vec<_>>(), &settings);

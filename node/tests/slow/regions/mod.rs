@@ -230,7 +230,7 @@ async fn no_request_fails_when_a_group_becomes_a_pair() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     };
     let requests = async {
-        for number in 0.. {
+        for number in 0..u32::MAX {
             node(&cluster, 2).send(&chat(&format!("user-{}", number / 3))).await.expect(200);
         }
     };
