@@ -123,6 +123,8 @@ async fn submit(
         Ok(change)
     };
 
+    let budgets = || admin.gateway.config.latest().snapshot.quota.budgets.clone();
+    let budgets_before = budgets();
     let result = change(admin, &ChangeRequest::Keys(&plan), ChangeOptions::DEFAULT, operator).await;
     // The leader turned out to be unreachable, so revoke the key on the nodes that can be reached.
     if let Some(Removal { local: Some(local), .. }) = &removal
@@ -135,7 +137,10 @@ async fn submit(
     change.warnings.extend(warnings);
 
     // The response describes a new key's budgets. Those of a removed key must end before its name is used again.
-    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+    let has_changed_budgets = budgets().changed_since(&budgets_before).next().is_some();
+    if has_changed_budgets {
+        wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+    }
     // Waiting for the other nodes also makes a new key work on all of them at once.
     let nodes = revocation::confirm(admin, change.revision).await;
     let added = added.map(|added| AddedKey { key: generated, ..added });
