@@ -44,6 +44,28 @@ pub(super) async fn catch_up(member: &Member) -> Result<(), ClusterError> {
     on_cluster_runtime(member, async move { forward.catch_up(LEADER_TIMEOUT).await }).await
 }
 
+/// Whether the ledger has the requests that this node has served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OwnUsage {
+    /// The node has nothing more to wait for. A regional group passes its usage on later.
+    Reported,
+    /// The leader has not confirmed the node's report in time.
+    Delayed,
+}
+
+/// Like [`catch_up`], for a reader of the ledger. This node first reports the requests that it has served.
+pub(super) async fn catch_up_with_usage(member: &Member) -> Result<OwnUsage, ClusterError> {
+    let awaited = member.wallet.global().and_then(|wallet| Some((wallet, wallet.report_rows()?)));
+    // Without a leader, this fails before the wait for the report begins.
+    catch_up(member).await?;
+    let Some((wallet, rows)) = awaited else { return Ok(OwnUsage::Reported) };
+    if !wait_until(LEADER_TIMEOUT, || wallet.has_reported(rows)).await {
+        return Ok(OwnUsage::Delayed);
+    }
+    catch_up(member).await?;
+    Ok(OwnUsage::Reported)
+}
+
 /// Runs `task` on the cluster's runtime, which owns the peer connections.
 pub(super) async fn on_cluster_runtime<T: Send + 'static>(
     member: &Member,

@@ -21,6 +21,7 @@ use tollgate_logs::pseudonym::{Person, Pseudonymizer};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::admin_request::AdminRequest;
+use super::consensus::catch_up_with_usage;
 use super::keys::erasure;
 use super::keys::select::consumer_of_id;
 use super::reply::{Json, JsonResult};
@@ -77,6 +78,9 @@ pub(super) async fn pseudonymize(
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
     let configured = claim_consumers(&mut person, pseudonyms.keys(), &config.snapshot);
 
+    let failed =
+        |reason: String| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation"));
+    catch_up_with_usage(&admin.gateway.member).await.map_err(|error| failed(error.to_string()))?;
     // Without `confirm`, this is a preview that only counts what would change.
     let Findings { rows, segments, unreadable } = if confirm {
         audit(history, operator, &pseudonyms)?;
@@ -84,7 +88,7 @@ pub(super) async fn pseudonymize(
     } else {
         history.archiver.find_person(&mut person)
     }
-    .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
+    .map_err(failed)?;
 
     let mut unreached: Vec<_> =
         unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();

@@ -19,7 +19,7 @@ use tollgate_ledger::cluster::LedgerRequest;
 use tollgate_ratelimit::selector::{matches, matches_name};
 
 use super::admin_request::AdminRequest;
-use super::consensus::catch_up;
+use super::consensus::catch_up_with_usage;
 use super::params::{self, ParamError, Parameter, Values};
 use super::reply::{Json, JsonResult};
 use super::{Admin, missing_regions};
@@ -272,7 +272,7 @@ fn checked(days: Range<Day>) -> Result<Range<Day>, ApiError> {
 /// Catches up with the leader, and returns the regions whose usage is still missing.
 async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
     let member = &admin.gateway.member;
-    catch_up(member)
+    catch_up_with_usage(member)
         .await
         .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
     Ok(missing_regions::in_current_state(member))

@@ -18,7 +18,7 @@ use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 use self::request::Format;
 pub(super) use self::request::parameters;
 use super::admin_request::AdminRequest;
-use super::consensus::catch_up;
+use super::consensus::{OwnUsage, catch_up_with_usage};
 use super::reply::{Content, JSON, Reply, response};
 use super::segments::format_hour;
 use super::{Admin, missing_regions};
@@ -66,6 +66,7 @@ pub(super) async fn ledger(
 
     // Either read this node's copy as it is and report its lag, or catch up with the leader first. `missing_regions`
     // lists the regions whose recent usage the copy lacks.
+    let mut own_usage = None;
     let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
         let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
@@ -73,9 +74,10 @@ pub(super) async fn ledger(
     } else {
         let hint =
             "use freshness=replica to read this node's copy, which lacks the recent usage of all regions";
-        catch_up(member).await.map_err(|reason| {
+        let caught_up = catch_up_with_usage(member).await;
+        own_usage = Some(caught_up.map_err(|reason| {
             ApiError::unavailable(format!("cannot read the latest state: {reason}; {hint}"))
-        })?;
+        })?);
         (Freshness::Current("current".to_owned()), missing_regions::in_current_state(member))
     };
 
@@ -114,7 +116,7 @@ pub(super) async fn ledger(
     let report = LedgerReport {
         freshness: freshness.into(),
         fields: Some(query.group_by.iter().map(ToString::to_string).collect()),
-        notes: notes(query, &found),
+        notes: notes(query, &found, own_usage),
         unmatched: suspects.iter().filter_map(|filter| unmatched(&admin, filter)).collect(),
         missing_regions,
         rows: Vec::new(),
@@ -149,8 +151,12 @@ fn join_rows(
 }
 
 /// Returns the caveats that apply to a report.
-fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
+fn notes(query: &Query, found: &QueryResult, own_usage: Option<OwnUsage>) -> Vec<String> {
     let mut notes = Vec::new();
+    if own_usage == Some(OwnUsage::Delayed) {
+        notes
+            .push("this node's latest requests are excluded because it could not report them yet".to_owned());
+    }
     if found.missing > 0 {
         notes.push(format!("{} segments are excluded because this node lacks them", found.missing));
     }

@@ -94,7 +94,7 @@ pub use expected_growth::ExpectedGrowth;
 pub use local_bucket::{LocalBucket, Portion, Terms};
 pub use refill_queue::{RefillBalance, RefillWait, RefillWaiter};
 pub use refused::{RefusalReason, Refused};
-pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
+pub use reporter::{AwaitedRows, Enqueued, Stats, Ticket, WaitResult};
 pub use reservation::{PaidPortion, PendingSettlement, ReservedPortion, WalletReservation};
 
 use crate::budget::BucketName;
@@ -253,6 +253,17 @@ impl Wallet {
         self.reporter.lock().ledger_room = room;
     }
 
+    /// Reports the rows of the requests that have ended, without waiting for their interval. Returns `None` if there
+    /// is nothing to wait for, because the leader has all rows or the ledger has no room for them.
+    pub fn report_rows(&self) -> Option<AwaitedRows> {
+        self.reporter.lock().report_rows()
+    }
+
+    /// Whether the leader has applied these rows.
+    pub fn has_reported(&self, rows: AwaitedRows) -> bool {
+        self.reporter.lock().has_reported(rows)
+    }
+
     /// Enables or disables shares for buckets that refill within seconds. They pay off if the cluster spans regions.
     ///
     /// To enable them, pass this node's wall clock at `now` as `cluster_time`. `None` disables them, which is required
@@ -350,6 +361,8 @@ mod pair_test;
 mod queue_test;
 #[cfg(test)]
 mod refusal_test;
+#[cfg(test)]
+mod row_progress_test;
 #[cfg(test)]
 #[path = "wallet_test.rs"]
 mod tests;

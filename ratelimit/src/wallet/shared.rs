@@ -132,6 +132,10 @@ impl SharedState {
         rows <= FEW_ROWS || self.has_large_stripe()
     }
 
+    pub(super) fn has_rows(&self) -> bool {
+        self.stripes.iter().any(|stripe| !stripe.usage.lock().rows.is_empty())
+    }
+
     pub(super) fn has_large_stripe(&self) -> bool {
         self.stripes.iter().any(|stripe| stripe.usage.lock().rows.len() >= LARGE_STRIPE_ROWS)
     }

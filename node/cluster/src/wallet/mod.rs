@@ -43,8 +43,8 @@ use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::{FundingSource, Intent};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
-    Enqueued, ExpectedGrowth, LocalBucket, Portion, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
-    Wallet, WalletFull, WalletReservation,
+    AwaitedRows, Enqueued, ExpectedGrowth, LocalBucket, Portion, RefusalReason, Refused, Stats, Terms,
+    Ticket, WaitResult, Wallet, WalletFull, WalletReservation,
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
@@ -248,6 +248,18 @@ impl NodeWallet {
     /// queues for provider capacity use this. After a crash, the amount may count as either spent or unspent.
     pub async fn lease(&self, portion: Portion<'_>, max_wait_ms: u64) -> ReserveResult {
         self.shared.reserve(&[portion], max_wait_ms).await
+    }
+
+    /// Starts to report the usage of the requests that have ended. See [`Wallet::report_rows`].
+    pub fn report_rows(&self) -> Option<AwaitedRows> {
+        let rows = self.shared.wallet.report_rows()?;
+        self.shared.wake.notify_one();
+        Some(rows)
+    }
+
+    /// Whether the leader has applied these rows.
+    pub fn has_reported(&self, rows: AwaitedRows) -> bool {
+        self.shared.wallet.has_reported(rows)
     }
 
     /// Whether the node's configuration is recent enough for this wallet to pay under a strict budget.

@@ -2,6 +2,7 @@
 
 mod backup;
 mod explain;
+mod freshness;
 mod monitoring;
 mod pseudonymize;
 mod retention;

@@ -44,8 +44,6 @@ option() {
 }
 
 tollgate() {
-  # The ledger hears of a request within a second, and readers type for longer than that.
-  if rm requested 2>/dev/null; then sleep 1.2; fi
   case "${1:-}" in
     run) start "$(option --admin 127.0.0.1:1064 "$@")" /readyz tollgate-program "$@" ;;
     simulate-provider) start "$(option --listen 127.0.0.1:1100 "$@")" /simulate/stats tollgate-program "$@" ;;
@@ -64,7 +62,6 @@ cargo() {
 curl() {
   local status
   status=$(command curl -sS --max-time 30 -o answer -w '%{http_code}' "$@")
-  touch requested
   cat answer
   echo
   [[ $status == ${expected:-2*} ]] || { echo "unexpected status $status" && return 1; }

@@ -22,7 +22,7 @@ impl Reporter {
     pub(super) fn update_backlog(&mut self) {
         let is_leader_silent = self.is_lost || self.in_flight.front().is_some_and(|flight| flight.copies > 1);
         if is_leader_silent && self.shared.has_large_stripe() {
-            self.shared.collect(&mut self.rows);
+            self.collect_rows();
         }
         self.shared.set_backlog_rows(self.rows.len());
     }
@@ -49,6 +49,9 @@ impl Reporter {
         while rows.len() < MAX_BATCH_ROWS {
             let Some(row) = self.rows.pop_first() else { break };
             rows.push(row);
+        }
+        if self.rows.is_empty() {
+            self.row_progress.mark_sent();
         }
         rows
     }

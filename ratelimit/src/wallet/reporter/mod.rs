@@ -20,6 +20,7 @@ mod policy;
 mod recall;
 mod receive;
 mod restock;
+mod row_progress;
 mod schedule;
 mod send;
 mod share_overload;
@@ -50,6 +51,8 @@ pub(super) use backlog::LARGE_BACKLOG_ROWS;
 pub(super) use backlog::MAX_BACKLOG_ROWS;
 use local_bucket_state::LocalBucketState;
 use policy::Load;
+pub use row_progress::AwaitedRows;
+use row_progress::RowProgress;
 use send::InFlightBatch;
 use wait::Waiter;
 pub use wait::{Enqueued, Ticket, WaitResult};
@@ -94,6 +97,7 @@ pub(super) struct Reporter {
     rows_at: NodeTime,
     /// Rows for the next reports. See `backlog`.
     rows: BTreeMap<RowKey, Row>,
+    row_progress: RowProgress,
     pub(super) ledger_room: LedgerRoom,
     /// The sequence number of the last batch.
     sequence: u64,
@@ -170,6 +174,7 @@ impl Reporter {
             heartbeat_at: NodeTime(0),
             rows_at: NodeTime(0),
             rows: BTreeMap::new(),
+            row_progress: RowProgress::default(),
             ledger_room: LedgerRoom::Ample,
             sequence: 0,
             drafts: 0,

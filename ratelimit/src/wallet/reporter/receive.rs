@@ -76,6 +76,9 @@ impl Reporter {
         results: &mut Vec<WaitResult>,
     ) {
         self.update_round_trip(flight, now);
+        if !flight.batch.rows.is_empty() {
+            self.row_progress.mark_applied();
+        }
         if self.changed.len() > MAX_ITEMS {
             self.changed.clear(); // Under steady follow-ups, no new batch clears the leases that got no item.
         }
@@ -236,6 +239,9 @@ impl Reporter {
     }
 
     fn requeue_rows(&mut self, rows: Vec<(RowKey, Row)>) {
+        if !rows.is_empty() {
+            self.row_progress.mark_unsent();
+        }
         for (key, row) in rows {
             self.rows.entry(key).or_default().merge(&row);
         }

@@ -115,8 +115,7 @@ impl Reporter {
         if draft.items.is_empty() {
             return None;
         }
-        let has_rows_in_flight = self.in_flight.iter().any(|flight| !flight.batch.rows.is_empty());
-        let rows = if has_rows_in_flight { Vec::new() } else { self.take_rows() };
+        let rows = if self.has_rows_in_flight() { Vec::new() } else { self.take_rows() };
         Some(self.begin_flight(draft, rows, now))
     }
 
@@ -200,6 +199,7 @@ impl Reporter {
     /// spend when a report is due.
     fn collect_changes(&mut self, now: NodeTime) {
         self.collect_low();
+        self.collect_awaited_rows(now);
         let draining = self.shared.is_draining();
         // Spend from nearly exhausted buckets is reported at a shorter interval than other spend.
         if now >= self.report_soon_at || draining {
@@ -219,7 +219,7 @@ impl Reporter {
         self.triage_spent(now);
         if draining || now >= self.rows_at.plus(SLOW_REPORT_MS) || self.shared.should_report_rows() {
             self.rows_at = now;
-            self.shared.collect(&mut self.rows);
+            self.collect_rows();
         }
     }
 

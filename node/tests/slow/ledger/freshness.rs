@@ -1,0 +1,73 @@
+//! A node's answers about the ledger include the requests that the node has just served.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::slow_disk::SlowDisks;
+use tollgate_harness::{Gateway, MockProvider, TestRequest};
+
+use super::{Company, chat, run_cli};
+
+fn total_requests(report: &Value) -> u64 {
+    report["rows"].as_array().unwrap().iter().map(|row| row["requests"].as_u64().unwrap()).sum()
+}
+
+async fn report(node: &Gateway) -> Value {
+    node.admin_json("/v1/ledger?group_by=consumer").await
+}
+
+#[tokio::test]
+async fn a_report_has_the_requests_that_its_node_has_just_served() {
+    let disks = SlowDisks::build();
+    let company = Company::start(&disks.variables()).await;
+    let mut served = 0;
+    for flush in [Duration::ZERO, Duration::from_millis(300)] {
+        company.cluster.running().for_each(|node| disks.delay(node, flush));
+        for index in 0..3 {
+            company.call(index, &chat("bob", "assistant"), 200).await;
+            served += 1;
+            let report = report(company.node(index)).await;
+            assert_eq!(total_requests(&report), served, "node {index}, flushes of {flush:?}");
+            assert_eq!(report["notes"], json!([]));
+        }
+    }
+}
+
+#[tokio::test]
+async fn pseudonymizing_covers_the_requests_that_its_node_has_just_served() {
+    let company = Company::start(&[]).await;
+    company.call(0, &chat("bob", "assistant"), 200).await;
+    let (code, text) = run_cli(company.node(0), "pseudonymize bob --confirm").await;
+    assert_eq!(code, 0, "{text}");
+
+    let report = report(company.node(0)).await;
+    assert_eq!(total_requests(&report), 1);
+    assert!(!report.to_string().contains("bob"), "{report}");
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_report_its_usage_still_answers_and_says_so() {
+    let mock_provider = MockProvider::start(&[]).await;
+    let disks = SlowDisks::build();
+    let manifest = GATEWAY.to_owned()
+        + &openai("openai", &mock_provider.address())
+        + &route("all", "", &rule("gpt-5", "{name: openai}", ""));
+    let settings = Settings { manifest: &manifest, variables: &disks.variables(), ..Settings::default() };
+    let gateway = Gateway::with(settings).await;
+    gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
+    assert_eq!(total_requests(&report(&gateway).await), 1);
+
+    disks.delay(&gateway, Duration::from_hours(1));
+    gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
+    let stalled = report(&gateway).await;
+    assert_eq!(total_requests(&stalled), 1);
+    assert!(stalled["notes"][0].as_str().unwrap().contains("latest requests"), "{stalled}");
+
+    disks.delay(&gateway, Duration::ZERO);
+    let recovered = report(&gateway).await;
+    assert_eq!(total_requests(&recovered), 2);
+    assert_eq!(recovered["notes"], json!([]));
+}
