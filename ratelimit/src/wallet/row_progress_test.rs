@@ -59,6 +59,24 @@ fn nobody_waits_for_rows_that_the_ledger_has_no_room_for() {
 }
 
 #[test]
+fn rows_of_a_refused_batch_are_awaited_until_they_are_sent_again() {
+    let mut pair = pair();
+    // Rows are sent in the order of their keys, so this one goes last.
+    serve(&pair, 99_999);
+    let rows = pair.wallets[0].report_rows().unwrap();
+    pair.now += 100;
+    let batch = pair.wallets[0].poll(pair.now()).unwrap();
+    let too_large = pair.respond(Batch { rows: vec![row(); MAX_BATCH_ROWS + 1], ..batch });
+    drop(pair.wallets[0].handle(&too_large, pair.now()));
+
+    (0..MAX_BATCH_ROWS as u64).for_each(|user| serve(&pair, user));
+    pair.advance(5_000);
+    assert!(!pair.wallets[0].has_reported(rows));
+    pair.advance(0);
+    assert!(pair.wallets[0].has_reported(rows));
+}
+
+#[test]
 fn reported_rows_are_in_the_ledger_whatever_happens_to_the_batches() {
     for seed in 0..20 {
         let mut rng = TestRng(seed);
