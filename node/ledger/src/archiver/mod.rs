@@ -150,12 +150,22 @@ impl Archiver {
         }
         let others = self.setup.cluster.broadcast::<usize>(&LedgerRequest::Holds)?;
         let max_peer_count =
-            others.into_iter().filter_map(|reply| reply.response.ok()).max().unwrap_or_default();
+            others.iter().filter_map(|reply| reply.response.as_ref().ok().copied()).max().unwrap_or_default();
         if max_peer_count >= local_count {
             return Ok(());
         }
+
+        let silent: Vec<&str> =
+            others.iter().filter(|reply| reply.response.is_err()).map(|reply| reply.name.as_str()).collect();
+        let shortfall = format!(
+            "this node has {local_count} ledger segments, but no other node has more than {max_peer_count}"
+        );
+        if silent.is_empty() {
+            return Err(format!("{shortfall} yet"));
+        }
         Err(format!(
-            "this node has {local_count} ledger segments, but no other node has more than {max_peer_count} yet"
+            "{shortfall}, unless it is one that does not respond: {}. Start those nodes, and try again",
+            silent.join(", ")
         ))
     }
 

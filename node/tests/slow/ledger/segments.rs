@@ -99,7 +99,9 @@ async fn a_learner_fetches_on_demand_and_reports_missing_segments() {
     (0..3).for_each(|index| company.cluster.kill(index));
     let segments = company.cluster.data(3).join("ledger/volumes");
     let backup = company.cluster.data(3).join("backup");
-    assert_eq!(eventually(company.node(3), "node leave", "no other node has more than 0").await.0, 1);
+    let (code, refusal) = eventually(company.node(3), "node leave", "no other node has more than 0").await;
+    assert_eq!(code, 1);
+    assert!(refusal.contains("does not respond: node-"), "{refusal}");
     fs::rename(&segments, &backup).unwrap();
     let (complete, partial) = tokio::join!(
         eventually(company.node(3), "ledger --replica", "lacks 1 segments"),
