@@ -3,8 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use hashbrown::HashMap;
+use http::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tollgate_admin_types::error::ApiError;
 use tollgate_identity::share::max_share;
 
 use crate::principal::{Credential, Principal};
@@ -14,6 +16,9 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 /// Ledger queries have a separate limit, because they can take minutes and use a lot of memory.
 const MAX_CONCURRENT_QUERIES: usize = 4;
+
+/// Ledger queries that wait for the leader are counted apart, so that they do not delay queries of this node's copy.
+const MAX_CONCURRENT_CATCH_UPS: usize = 64;
 
 /// Key holders search their own requests through the client port. They have a limit of their own, so that they
 /// cannot keep operators waiting.
@@ -26,6 +31,7 @@ const MAX_CONCURRENT_SIGN_INS: usize = 128;
 pub struct ConcurrencyLimits {
     pub(crate) requests: Workers,
     pub(crate) queries: Workers,
+    pub(crate) catch_ups: Workers,
     pub(crate) own_searches: Workers,
     pub(crate) sign_ins: Semaphore,
 }
@@ -39,11 +45,28 @@ pub(crate) struct Workers {
     shares: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
+/// What a request holds while it runs: a permit of its caller's share, if it has one, and one of the common limit.
+pub(crate) type Permits = [Option<OwnedSemaphorePermit>; 2];
+
+/// Runs `work` on a blocking thread. It keeps the permits and runs to its end even if the client disconnects.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    permits: Permits,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    let task = tokio::task::spawn_blocking(move || {
+        let _permits = permits;
+        work()
+    });
+    task.await
+        .map_err(|_| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the node's log"))
+}
+
 impl Default for ConcurrencyLimits {
     fn default() -> Self {
         Self {
             requests: Workers::new(MAX_CONCURRENT_REQUESTS),
             queries: Workers::new(MAX_CONCURRENT_QUERIES),
+            catch_ups: Workers::new(MAX_CONCURRENT_CATCH_UPS),
             own_searches: Workers::new(MAX_OWN_SEARCHES),
             sign_ins: Semaphore::new(MAX_CONCURRENT_SIGN_INS),
         }
@@ -57,14 +80,14 @@ impl Workers {
 
     /// Waits for a permit of the caller's own semaphore, and then for one of the common semaphore. A caller's excess
     /// requests wait at the first, so they delay nobody else. The request must hold both permits while it runs.
-    pub(crate) async fn acquire(&self, principal: &Principal) -> [Option<OwnedSemaphorePermit>; 2] {
+    pub(crate) async fn acquire(&self, principal: &Principal) -> Permits {
         // The other credentials do not tell operators apart, so only the common limit applies to them.
         let is_named = matches!(principal.credential, Credential::Token { .. } | Credential::Session { .. });
         self.acquire_as(is_named.then(|| principal.audit_name(""))).await
     }
 
     /// Like `acquire`, for the caller with this name.
-    pub(crate) async fn acquire_as(&self, name: Option<String>) -> [Option<OwnedSemaphorePermit>; 2] {
+    pub(crate) async fn acquire_as(&self, name: Option<String>) -> Permits {
         let own = match name {
             Some(name) => self.share(name).acquire_owned().await.ok(),
             None => None,

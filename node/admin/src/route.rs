@@ -55,6 +55,8 @@ pub(super) enum Kind {
     Standard,
     /// Like `Standard`, with a separate concurrency limit.
     LedgerQuery,
+    /// Starts like `Probe`. The handler acquires its permits, and moves to a blocking thread, by itself.
+    SelfLimited,
 }
 
 impl Route {

@@ -18,6 +18,7 @@ use tollgate_admin_types::resources;
 use tower_service::Service as _;
 
 use super::admin_request::{AdminRequest, RequestBody};
+use super::limits::run_blocking;
 use super::port::Link;
 use super::principal::{self, Principal};
 use super::reply::Reply as _;
@@ -88,7 +89,7 @@ async fn dispatch(
     let mut request = admin_request(Arc::clone(&admin), principal, path, request)?;
 
     let limit = match route.kind {
-        Kind::Probe => return Ok((route.handler)(request).await),
+        Kind::Probe | Kind::SelfLimited => return Ok((route.handler)(request).await),
         Kind::SignIn => {
             let _permit = admin
                 .limits
@@ -106,12 +107,11 @@ async fn dispatch(
         .receive_start()
         .await
         .map_err(|reason| ApiError::new(StatusCode::REQUEST_TIMEOUT, reason))?;
-    let permit = limit.acquire(&request.principal).await;
+    let permits = limit.acquire(&request.principal).await;
 
     let runtime = Handle::current();
-    // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
-    let task = tokio::task::spawn_blocking(move || {
-        let _permit = permit;
+    // Handlers may block for seconds.
+    run_blocking(permits, move || {
         let uri = request.uri.clone();
         let operator = request.operator.clone();
         let response = runtime.block_on((route.handler)(request));
@@ -119,9 +119,8 @@ async fn dispatch(
             audit::record_operation(&admin, uri.path(), operator);
         }
         response
-    });
-    task.await
-        .map_err(|_| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the node's log"))
+    })
+    .await
 }
 
 fn authorize(admin: &Admin, route: &Route, request: &Request) -> Result<Principal, ApiError> {

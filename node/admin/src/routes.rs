@@ -156,7 +156,7 @@ fn usage() -> Vec<Route> {
     vec![
         Route::new("queryLedger", Method::GET, "/v1/ledger", AllRoles, spending::ledger,
             "Query usage and cost.")
-            .kind(Kind::LedgerQuery).query(spending::parameters()),
+            .kind(Kind::SelfLimited).query(spending::parameters()),
         Route::new("pseudonymizePerson", Method::POST, pseudonymize::PATH, Admins, pseudonymize::pseudonymize,
             "Replace a person's names in the ledger and in the logs, and erase their content.")
             .kind(Kind::LedgerQuery).body([Content::of::<PseudonymizeRequest>(JSON)]),

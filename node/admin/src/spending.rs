@@ -15,10 +15,12 @@ use tollgate_finance::list_cost::ListCosts;
 use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
 use tollgate_ratelimit::quota_state::rows::{Column, PriceSource};
 
-use self::request::Format;
 pub(super) use self::request::parameters;
+use self::request::{Format, LedgerRequest};
 use super::admin_request::AdminRequest;
 use super::consensus::{OwnUsage, catch_up_with_usage};
+use super::limits::run_blocking;
+use super::principal::Principal;
 use super::reply::{Content, JSON, Reply, response};
 use super::segments::format_hour;
 use super::{Admin, missing_regions};
@@ -29,6 +31,15 @@ const CSV: &str = "text/csv; charset=utf-8";
 /// The response header with the hour before which retention has deleted the requested usage. A JSON report also has
 /// this in its notes, but CSV has no place for it.
 const EXPIRED_HEADER: &str = "x-tollgate-expired-before";
+
+/// What a report is read from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// This node's copy as it is.
+    Replica,
+    /// This node's copy, after it has caught up with the leader.
+    Current(OwnUsage),
+}
 
 /// A serialized report.
 pub(super) struct LedgerReply {
@@ -60,25 +71,44 @@ pub(super) async fn ledger(
 ) -> Result<LedgerReply, ApiError> {
     let mut request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
     request.query.filters.extend(principal.scope());
+    let source = if request.reads_replica { Source::Replica } else { catch_up(&admin, &principal).await? };
+
+    let permits = admin.limits.queries.acquire(&principal).await;
+    run_blocking(permits, move || report(&admin, &principal, &request, source)).await?
+}
+
+async fn catch_up(admin: &Admin, principal: &Principal) -> Result<Source, ApiError> {
+    let _permits = admin.limits.catch_ups.acquire(principal).await;
+    let own_usage = catch_up_with_usage(&admin.gateway.member).await.map_err(|reason| {
+        ApiError::unavailable(format!(
+            "cannot read the latest state: {reason}; use --replica, or freshness=replica in the API, to read this \
+             node's copy, which lacks the recent usage of all regions"
+        ))
+    })?;
+    Ok(Source::Current(own_usage))
+}
+
+/// Runs the query on this node's copy of the ledger, which may take minutes.
+fn report(
+    admin: &Admin,
+    principal: &Principal,
+    request: &LedgerRequest,
+    source: Source,
+) -> Result<LedgerReply, ApiError> {
     let history = &admin.gateway.history;
     let query = &request.query;
     let member = &admin.gateway.member;
 
-    // Either read this node's copy as it is and report its lag, or catch up with the leader first. `missing_regions`
-    // lists the regions whose recent usage the copy lacks.
-    let mut own_usage = None;
-    let (freshness, missing_regions) = if request.reads_replica {
-        let at = history.cluster.with_state(|state| state.quota().now());
-        let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
-        (freshness, missing_regions::in_replica(member))
-    } else {
-        let hint =
-            "use freshness=replica to read this node's copy, which lacks the recent usage of all regions";
-        let caught_up = catch_up_with_usage(member).await;
-        own_usage = Some(caught_up.map_err(|reason| {
-            ApiError::unavailable(format!("cannot read the latest state: {reason}; {hint}"))
-        })?);
-        (Freshness::Current("current".to_owned()), missing_regions::in_current_state(member))
+    // `missing_regions` lists the regions whose recent usage the copy lacks.
+    let (freshness, missing_regions) = match source {
+        Source::Replica => {
+            let at = history.cluster.with_state(|state| state.quota().now());
+            let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
+            (freshness, missing_regions::in_replica(member))
+        }
+        Source::Current(_) => {
+            (Freshness::Current("current".to_owned()), missing_regions::in_current_state(member))
+        }
     };
 
     let found = query.run(&history.archiver).map_err(|reason| match reason {
@@ -116,8 +146,8 @@ pub(super) async fn ledger(
     let report = LedgerReport {
         freshness: freshness.into(),
         fields: Some(query.group_by.iter().map(ToString::to_string).collect()),
-        notes: notes(query, &found, own_usage),
-        unmatched: suspects.iter().filter_map(|filter| unmatched(&admin, filter)).collect(),
+        notes: notes(query, &found, source),
+        unmatched: suspects.iter().filter_map(|filter| unmatched(admin, filter)).collect(),
         missing_regions,
         rows: Vec::new(),
     };
@@ -151,9 +181,9 @@ fn join_rows(
 }
 
 /// Returns the caveats that apply to a report.
-fn notes(query: &Query, found: &QueryResult, own_usage: Option<OwnUsage>) -> Vec<String> {
+fn notes(query: &Query, found: &QueryResult, source: Source) -> Vec<String> {
     let mut notes = Vec::new();
-    if own_usage == Some(OwnUsage::Delayed) {
+    if source == Source::Current(OwnUsage::Delayed) {
         notes
             .push("this node's latest requests are excluded because it could not report them yet".to_owned());
     }

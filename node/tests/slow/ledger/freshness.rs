@@ -1,8 +1,11 @@
 //! A node's answers about the ledger include the requests that the node has just served.
 
+use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
@@ -70,4 +73,23 @@ async fn a_node_that_cannot_report_its_usage_still_answers_and_says_so() {
     let recovered = report(&gateway).await;
     assert_eq!(total_requests(&recovered), 2);
     assert_eq!(recovered["notes"], json!([]));
+}
+
+#[tokio::test]
+async fn queries_that_wait_for_a_leader_do_not_delay_a_query_of_the_replica() {
+    let mut company = Company::start(&[]).await;
+    (0..2).for_each(|index| company.cluster.kill(index));
+    let node = company.node(2);
+    let has_failed = Cell::new(false);
+    let current = join_all((0..8).map(async |_| {
+        node.admin.send(&TestRequest::get("/v1/ledger")).await.expect(503);
+        has_failed.set(true);
+    }));
+    let replica = async {
+        // The other queries arrive first.
+        sleep(Duration::from_millis(500)).await;
+        node.admin_json("/v1/ledger?freshness=replica").await;
+        assert!(!has_failed.get(), "it was answered only after another query had timed out");
+    };
+    tokio::join!(current, replica);
 }
