@@ -2,7 +2,7 @@
 
 use super::pair_test::{Pair, budget, row};
 use super::*;
-use crate::budget::Enforcement;
+use crate::budget::{BudgetId, Enforcement};
 use crate::quota_state::limits::MAX_BATCH_ROWS;
 use crate::test_rng::TestRng;
 use crate::window::Window;
@@ -36,6 +36,16 @@ fn awaited_rows_are_reported_before_their_interval() {
     pair.advance(0);
     assert!(pair.wallets[0].has_reported(rows));
     assert_eq!(requests_in_ledger(&pair), 1);
+}
+
+#[test]
+fn an_early_report_has_the_spend_of_its_rows() {
+    let mut pair = pair();
+    pair.acquire(0, 100).unwrap().settle(&[100], row());
+    pair.wallets[0].report_rows().unwrap();
+    pair.advance(100);
+    assert_eq!(requests_in_ledger(&pair), 1);
+    assert_eq!(pair.quota_state.total_spent(BudgetId(1)), 100);
 }
 
 #[test]

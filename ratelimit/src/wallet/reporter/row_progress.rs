@@ -63,13 +63,10 @@ impl Reporter {
         self.row_progress.applied >= rows.collection
     }
 
-    /// Collects the rows that a reader waits for.
-    pub(super) fn collect_awaited_rows(&mut self, now: NodeTime) {
+    /// Whether a reader waits for rows that may be collected now.
+    pub(super) fn is_early_report_due(&self, now: NodeTime) -> bool {
         let is_awaited = self.row_progress.awaited > self.row_progress.collected;
-        if is_awaited && now >= self.rows_at.plus(MIN_COLLECTION_INTERVAL_MS) {
-            self.rows_at = now;
-            self.collect_rows();
-        }
+        is_awaited && now >= self.rows_at.plus(MIN_COLLECTION_INTERVAL_MS)
     }
 
     /// Moves the rows of the shared state to the backlog.

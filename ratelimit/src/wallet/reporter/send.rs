@@ -199,16 +199,16 @@ impl Reporter {
     /// spend when a report is due.
     fn collect_changes(&mut self, now: NodeTime) {
         self.collect_low();
-        self.collect_awaited_rows(now);
-        let draining = self.shared.is_draining();
+        // An early report has the spend too, so that budgets agree with the ledger.
+        let is_due_now = self.shared.is_draining() || self.is_early_report_due(now);
         // Spend from nearly exhausted buckets is reported at a shorter interval than other spend.
-        if now >= self.report_soon_at || draining {
+        if now >= self.report_soon_at || is_due_now {
             self.report_soon_at = now.plus(REPORT_SOON_MS);
             for index in self.shared.take_spent_soon() {
                 self.report_later(index);
             }
         }
-        if now < self.report_at && !draining {
+        if now < self.report_at && !is_due_now {
             return;
         }
         self.report_at = now.plus(REPORT_MS);
@@ -217,7 +217,7 @@ impl Reporter {
             self.report_later(index);
         }
         self.triage_spent(now);
-        if draining || now >= self.rows_at.plus(SLOW_REPORT_MS) || self.shared.should_report_rows() {
+        if is_due_now || now >= self.rows_at.plus(SLOW_REPORT_MS) || self.shared.should_report_rows() {
             self.rows_at = now;
             self.collect_rows();
         }
