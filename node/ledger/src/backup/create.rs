@@ -1,7 +1,6 @@
 //! Writes a backup: first an encrypted copy of the replicated state, then the ledger segments that this state lists,
 //! and last the manifest. Segments are immutable, so the backup is consistent although the cluster keeps running.
 
-use std::convert::Infallible;
 use std::io;
 
 use bytes::Bytes;
@@ -68,7 +67,8 @@ pub(super) fn create_with_id(
     options: &BackupOptions<'_>,
 ) -> Result<Report, String> {
     let salt = format!("{:032x}", rand::random::<u128>());
-    let key = run_low_priority(|| Ok::<_, Infallible>(BackupKey::derive(options.passphrase, &salt)))?;
+    // This takes one core for a fixed time. At a low priority, a busy machine could stretch that to minutes.
+    let key = BackupKey::derive(options.passphrase, &salt);
     let state = (source.state)(&key)?;
     // Decrypting also proves that this version can restore the state.
     let (cluster, segments) = run_low_priority(|| {
