@@ -46,11 +46,24 @@ pub(super) async fn catch_up(member: &Member) -> Result<(), ClusterError> {
 
 /// Whether the ledger has the requests that this node has served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use = "an answer that lacks requests must say so"]
 pub(super) enum OwnUsage {
     /// The node has nothing more to wait for. A regional group passes its usage on later.
     Reported,
     /// The leader has not confirmed the node's report in time.
     Delayed,
+}
+
+impl OwnUsage {
+    /// What an answer from the ledger must say, if it lacks requests.
+    pub(super) fn caveat(self) -> Option<&'static str> {
+        match self {
+            Self::Reported => None,
+            Self::Delayed => {
+                Some("this node's latest requests are excluded because it could not report them yet")
+            }
+        }
+    }
 }
 
 /// Like [`catch_up`], for a reader of the ledger. This node first reports the requests that it has served.

@@ -80,7 +80,8 @@ pub(super) async fn pseudonymize(
 
     let failed =
         |reason: String| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation"));
-    catch_up_with_usage(&admin.gateway.member).await.map_err(|error| failed(error.to_string()))?;
+    let own_usage =
+        catch_up_with_usage(&admin.gateway.member).await.map_err(|error| failed(error.to_string()))?;
     // Without `confirm`, this is a preview that only counts what would change.
     let Findings { rows, segments, unreadable } = if confirm {
         audit(history, operator, &pseudonyms)?;
@@ -94,6 +95,7 @@ pub(super) async fn pseudonymize(
         unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
+    unreached.extend(own_usage.caveat().map(str::to_owned));
 
     let mut unmatched: Vec<&String> = pseudonyms
         .keys()

@@ -19,7 +19,7 @@ use tollgate_ledger::cluster::LedgerRequest;
 use tollgate_ratelimit::selector::{matches, matches_name};
 
 use super::admin_request::AdminRequest;
-use super::consensus::catch_up_with_usage;
+use super::consensus::{OwnUsage, catch_up_with_usage};
 use super::params::{self, ParamError, Parameter, Values};
 use super::reply::{Json, JsonResult};
 use super::{Admin, missing_regions};
@@ -62,7 +62,7 @@ pub(super) async fn with_reports(
     let until = selection.until.unwrap_or(Day::MAX).min(today() + 1);
     let days = checked(selection.since.unwrap_or(until.saturating_sub(DEFAULT_DAYS))..until)?;
 
-    let missing_regions = refresh(&admin).await?;
+    let (own_usage, missing_regions) = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
     let pattern = selection.names.as_deref().unwrap_or("*");
     let all = config.snapshot.billing_accounts.iter();
@@ -81,7 +81,7 @@ pub(super) async fn with_reports(
     let mut accounts =
         join_all(accounts.into_iter().map(|account| reconciler.check_account(account, days.clone()))).await;
     accounts.extend(invalid.into_iter().map(|(name, error)| AccountReport::new(&name, &days, Err(error))));
-    note_invalid_mappings(&mut accounts, &config.problems);
+    add_common_notes(&mut accounts, &config.problems, own_usage);
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
@@ -107,7 +107,7 @@ pub(super) async fn with_exports(
     let bytes = body.bytes(MAX_BODY_BYTES).await.map_err(ApiError::bad_request)?;
     let Exports { mut exports } = serde_json::from_slice(&bytes)
         .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
-    let missing_regions = refresh(&admin).await?;
+    let (own_usage, missing_regions) = refresh(&admin).await?;
     let config = admin.gateway.config.latest();
     let dropped_note = drop_excluded_exports(&mut exports, &config.snapshot.bill_rules)?;
     let named: Vec<_> = names.iter().flat_map(|names| names.split(',')).map(NamedBackend::parse).collect();
@@ -137,7 +137,7 @@ pub(super) async fn with_exports(
         Ok(reconciler.check(name.trim(), &scope, &checked(days)?, Ok(export.invoice)))
     });
     let mut accounts = accounts.collect::<Result<Vec<_>, ApiError>>()?;
-    note_invalid_mappings(&mut accounts, &config.problems);
+    add_common_notes(&mut accounts, &config.problems, own_usage);
     Ok(Json(Reconciliation { accounts, missing_regions }))
 }
 
@@ -239,12 +239,13 @@ fn is_wholly_excluded(export: &mut Export, rules: &[BillRule]) -> bool {
     !export.invoice.lines.is_empty()
 }
 
-/// Adds the problems of BillMappings to the notes of each comparison, because a rule that is not applied changes the
-/// amounts.
-fn note_invalid_mappings(accounts: &mut [AccountReport], problems: &[Problem]) {
+/// Notes what changes the amounts of every comparison: rules of BillMappings that are not applied, and requests that
+/// the ledger lacks.
+fn add_common_notes(accounts: &mut [AccountReport], problems: &[Problem], own_usage: OwnUsage) {
     let is_invalid = |problem: &&Problem| problem.resource.starts_with("BillMapping ");
     for comparison in accounts.iter_mut().filter_map(|account| account.comparison.as_mut()) {
         comparison.notes.extend(problems.iter().filter(is_invalid).map(Problem::to_string));
+        comparison.notes.extend(own_usage.caveat().map(str::to_owned));
     }
 }
 
@@ -269,13 +270,13 @@ fn checked(days: Range<Day>) -> Result<Range<Day>, ApiError> {
     Ok(days)
 }
 
-/// Catches up with the leader, and returns the regions whose usage is still missing.
-async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
+/// Catches up with the leader, and returns whose usage is still missing.
+async fn refresh(admin: &Admin) -> Result<(OwnUsage, Vec<MissingRegion>), ApiError> {
     let member = &admin.gateway.member;
-    catch_up_with_usage(member)
+    let own_usage = catch_up_with_usage(member)
         .await
         .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
-    Ok(missing_regions::in_current_state(member))
+    Ok((own_usage, missing_regions::in_current_state(member)))
 }
 
 impl Selection {

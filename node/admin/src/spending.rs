@@ -183,9 +183,8 @@ fn join_rows(
 /// Returns the caveats that apply to a report.
 fn notes(query: &Query, found: &QueryResult, source: Source) -> Vec<String> {
     let mut notes = Vec::new();
-    if source == Source::Current(OwnUsage::Delayed) {
-        notes
-            .push("this node's latest requests are excluded because it could not report them yet".to_owned());
+    if let Source::Current(own_usage) = source {
+        notes.extend(own_usage.caveat().map(str::to_owned));
     }
     if found.missing > 0 {
         notes.push(format!("{} segments are excluded because this node lacks them", found.missing));

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use tollgate_finance::reconcile::invoice::{date_of, today};
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::slow_disk::SlowDisks;
@@ -63,16 +64,31 @@ async fn a_node_that_cannot_report_its_usage_still_answers_and_says_so() {
     gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
     assert_eq!(total_requests(&report(&gateway).await), 1);
 
+    let directory = tempfile::tempdir().unwrap();
+    let export = directory.path().join("export.csv");
+    let header = "ChargePeriodStart,ProviderName,ServiceName,ChargeDescription,BilledCost,BillingCurrency";
+    let charge = format!("{},Microsoft,Azure OpenAI,gpt-5 Inp glbl,1.00,USD", date_of(today()));
+    std::fs::write(&export, format!("{header}\n{charge}\n")).unwrap();
+    let reconcile = format!("reconcile {} --backend openai", export.display());
+    let check_commands = async |is_stalled: bool| {
+        for command in [&reconcile, "pseudonymize bob"] {
+            let (code, text) = run_cli(&gateway, command).await;
+            assert_eq!((code, text.contains("latest requests")), (0, is_stalled), "{command}: {text}");
+        }
+    };
+
     disks.delay(&gateway, Duration::from_hours(1));
     gateway.send(&TestRequest::chat("gpt-5")).await.expect(200);
     let stalled = report(&gateway).await;
     assert_eq!(total_requests(&stalled), 1);
     assert!(stalled["notes"][0].as_str().unwrap().contains("latest requests"), "{stalled}");
+    check_commands(true).await;
 
     disks.delay(&gateway, Duration::ZERO);
     let recovered = report(&gateway).await;
     assert_eq!(total_requests(&recovered), 2);
     assert_eq!(recovered["notes"], json!([]));
+    check_commands(false).await;
 }
 
 #[tokio::test]
