@@ -23,9 +23,10 @@ use crate::jobs::submission::Submission;
 use crate::jobs::{self, Job, JobKind};
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
+use crate::steps::admit::{self, AddedLine};
+use crate::steps::route;
 use crate::steps::send::account::{AccountClient, Form, Payload};
 use crate::steps::translate::{self, ClientRequest};
-use crate::steps::{admit, route};
 
 /// The max number of lines between the download of a file and the upload of its copy.
 const QUEUED_LINES: usize = 2;
@@ -88,11 +89,9 @@ impl Authorized {
     ) -> Result<Checked<Bytes>, Refusal> {
         let routed @ Routed { plan, call, .. } = self.0.routed();
         let Kind::BatchLine(endpoint) = call.kind else { return Err(route::not_found(call)) };
-        // The line gets the output cap that its cost was computed with, if it needs one.
-        let output_cap = admit::add_to_job(&mut cost.0, routed, candidate).await?;
+        let AddedLine { output_cap, rules } = admit::add_to_job(&mut cost.0, routed, candidate).await?;
         let options = RequestOptions { output_cap, ..RequestOptions::default() };
         let source = ClientRequest { call, endpoint, body: &call.body, unusable: &Unusable::default() };
-        let rules = routed.model_rules(candidate);
         let prepared =
             translate::prepare(source, &plan.rule, &plan.rule.candidates[candidate], &rules, options).await?;
         if prepared.is_translated {

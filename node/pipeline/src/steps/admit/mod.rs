@@ -18,8 +18,10 @@ mod revocation;
 mod sizing;
 mod stream_lease;
 
+use std::sync::Arc;
 use std::time::Instant;
 
+use tollgate_api::model_rules::ModelRules;
 use tollgate_crds::Candidate;
 use tollgate_ratelimit::budget::OnExhausted;
 use tollgate_ratelimit::response::{DeliveryMode, has_headroom};
@@ -102,22 +104,30 @@ pub(crate) async fn switch_candidate(
     Ok(())
 }
 
-/// Adds one line of a batch to the batch's cost. Returns the output cap to send with it.
+/// What is needed to prepare a line of a batch for its backend.
+pub(crate) struct AddedLine {
+    /// The output cap that the line's cost was computed with, if it must be sent.
+    pub(crate) output_cap: Option<u64>,
+    /// What the line's model accepts.
+    pub(crate) rules: Arc<ModelRules>,
+}
+
+/// Adds one line of a batch to the batch's cost.
 pub(crate) async fn add_to_job(
     cost: &mut JobCost,
     routed: Routed<'_>,
     candidate: usize,
-) -> Result<Option<u64>, Refusal> {
+) -> Result<AddedLine, Refusal> {
     let estimate = reserve::estimate(routed, candidate).await?;
     // A batch needs no lease, so the wallet that is in use vouches for the configuration.
     revocation::check(routed, &estimate.account.buckets, &routed.gateway.member.wallet.current()).await?;
     // A line reserves its longest response.
-    let (length, cap) = estimate.longest();
+    let (length, output_cap) = estimate.longest();
     let requested = routed.call.model.name();
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
     let Quote { amounts, intent } = estimate.quote(length)?;
     cost.add_request(requested, &upstream, estimate.account.buckets.iter().zip(amounts), &intent);
-    Ok(cap)
+    Ok(AddedLine { output_cap, rules: Arc::clone(&estimate.account.rules) })
 }
 
 /// Tries the candidates in order of preference, as long as the budgets that refuse allow a fallback. Returns the index
