@@ -66,6 +66,7 @@ pub(crate) struct ModelCharge {
     #[serde(rename = "parts")]
     portions: Vec<usize>,
     /// The most that the job's requests to this model can use. It is charged if the actual usage stays unknown.
+    #[serde(with = "super::stored_row")]
     max: Row,
     /// The max output tokens of a background response, if its model may reason without showing it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -17,6 +17,7 @@ pub(crate) mod job;
 pub(crate) mod meter;
 mod post_charge;
 mod report;
+mod stored_row;
 pub(crate) mod usage_bound;
 
 use std::sync::Arc;

@@ -333,6 +333,25 @@ fn encode(value: &impl Serialize) -> String {
 mod tests {
     use super::*;
 
+    /// A batch's task, copied from a data directory of release 0.3.0.
+    const RELEASED_TASK: &str = include_str!("task-0.3.0.json");
+
+    #[test]
+    fn a_released_task_is_parsed_and_stored_unchanged() {
+        let task: Task = serde_json::from_str(RELEASED_TASK).unwrap();
+        assert_eq!(task.charges.everything().totals[0].usage.total, 104);
+        assert_eq!(encode(&task), RELEASED_TASK.trim_end());
+    }
+
+    #[test]
+    fn a_task_whose_row_is_an_array_is_parsed() {
+        let mut stored: serde_json::Value = serde_json::from_str(RELEASED_TASK).unwrap();
+        let row = &mut stored["charges"]["models"][0]["max"];
+        *row = vec![row.take()].into();
+        let task: Task = serde_json::from_value(stored).unwrap();
+        assert_eq!(encode(&task), RELEASED_TASK.trim_end());
+    }
+
     #[test]
     fn one_consumer_leaves_jobs_for_the_others() {
         let tasks = |a: usize, b: usize| [vec!["a"; a], vec!["b"; b]].concat().into_iter();
