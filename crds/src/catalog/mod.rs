@@ -16,6 +16,7 @@
 pub mod claims;
 mod entry;
 mod genai_prices;
+mod index;
 pub mod lists;
 mod litellm;
 mod names;
@@ -26,9 +27,9 @@ mod vendor;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tollgate_ratelimit::selector;
 
 use entry::Entry;
+use index::ModelIndex;
 pub use region::PriceRegion;
 pub use vendor::OnDisconnect;
 pub(crate) use vendor::Vendor;
@@ -174,13 +175,15 @@ impl Catalog {
     pub fn renewed(mut prices: Self, mut litellm: Self) -> Self {
         prices.models.retain(|model| model.vendor.position().is_some());
         prices.supplement(litellm.clone());
+        let listed = ModelIndex::new(&[&prices]);
         // Azure charges the prices of OpenAI and Anthropic for their models, and its own for those of other makers.
         let is_listed = |name: &String| {
             [Vendor::Azure, Vendor::OpenAi, Vendor::Anthropic]
                 .iter()
-                .any(|vendor| prices.find(*vendor, name).is_some())
+                .any(|vendor| listed.find(*vendor, name).is_some())
         };
         litellm.models.retain(|model| model.vendor == Vendor::Azure && !model.patterns.iter().any(is_listed));
+        drop(listed);
         prices.models.append(&mut litellm.models);
         prices
     }
@@ -199,14 +202,16 @@ impl Catalog {
                 });
             }
         }
+        let other = ModelIndex::new(&[&other]);
         self.models.iter_mut().for_each(|model| model.complete(&other));
     }
 
     /// Adds the models of `new` that differ from the entries in effect. The entries in effect are those of `self`, then
     /// those of `built_in`.
     pub fn update(&mut self, new: Self, built_in: &Self) -> Changes {
-        let before = self.followed_by(built_in);
+        let before = ModelIndex::new(&[self, built_in]);
         let mut changes = Changes::default();
+        let mut different = Vec::new();
         let mut unchanged = Vec::new();
         for mut model in new.models {
             model.keep_long_input_prices(&before);
@@ -221,53 +226,33 @@ impl Catalog {
             if let Some(old) = old {
                 model.keep_announced_changes(old);
             }
-            self.insert(model);
+            different.push(model);
         }
+        drop(before);
         changes.unchanged = unchanged.len();
+        self.add_models(different);
+
         // An unchanged model may have taken its price from a wildcard pattern that has now changed. Give such a model
         // its own entry, so that it keeps its price.
-        let after = self.followed_by(built_in);
-        for model in unchanged.into_iter().filter(|model| after.find_difference(model).is_some()) {
-            self.insert(model);
-        }
-        self.models.retain(|model| !model.patterns.is_empty());
+        let after = ModelIndex::new(&[self, built_in]);
+        let displaced =
+            unchanged.into_iter().filter(|model| after.find_difference(model).is_some()).collect();
+        drop(after);
+        self.add_models(displaced);
         changes
     }
 
-    /// The models of both catalogs. Those of `self` come first, and so win a tie in `find`.
-    fn followed_by(&self, other: &Self) -> Self {
-        Self { models: self.models.iter().chain(&other.models).cloned().collect() }
-    }
-
-    /// Adds a model, and takes its patterns away from the vendor's other models.
-    fn insert(&mut self, model: Model) {
-        for old in self.models.iter_mut().filter(|old| old.vendor == model.vendor) {
-            old.patterns.retain(|pattern| !model.patterns.contains(pattern));
+    /// Adds models, and takes their patterns away from their vendors' other models.
+    fn add_models(&mut self, models: Vec<Model>) {
+        let mut taken = BTreeSet::new();
+        for model in &models {
+            taken.extend(model.patterns.iter().map(|pattern| (model.vendor, pattern.clone())));
         }
-        self.models.push(model);
-    }
-
-    /// Finds the first pattern of `model` for which this catalog has different entries or none. Returns it with this
-    /// catalog's model for it, if there is one. Returns `None` if nothing differs.
-    fn find_difference<'m>(&self, model: &'m Model) -> Option<(&'m str, Option<&Model>)> {
-        // Further announced changes in this catalog do not count as a difference.
-        let is_same = |old: &Model| old.entries.starts_with(&model.entries);
-        let mut listings =
-            model.patterns.iter().map(|pattern| (pattern.as_str(), self.find(model.vendor, pattern)));
-        listings.find(|(_, old)| !old.is_some_and(is_same))
-    }
-
-    /// The model with exactly this pattern, or else the model with the longest wildcard pattern that matches. In a tie,
-    /// the first model wins.
-    fn find(&self, vendor: Vendor, pattern: &str) -> Option<&Model> {
-        let models = self.models.iter().filter(|model| model.vendor == vendor);
-        let patterns = models.flat_map(|model| model.patterns.iter().map(move |own| (own, model)));
-        // `own` is a pattern of this catalog. In the sort key below, `false` puts the exact match first.
-        let matching = patterns
-            .filter(|(own, _)| *own == pattern || (own.contains('*') && selector::matches(own, pattern)));
-        matching
-            .min_by_key(|(own, _)| (*own != pattern, std::cmp::Reverse(own.len())))
-            .map(|(_, model)| model)
+        for old in &mut self.models {
+            old.patterns.retain(|pattern| !taken.contains(&(old.vendor, pattern.clone())));
+        }
+        self.models.retain(|model| !model.patterns.is_empty());
+        self.models.extend(models);
     }
 }
 
@@ -287,7 +272,7 @@ impl Model {
     }
 
     /// A source with only current prices may omit the long-input prices. They are then copied from `in_effect`.
-    fn keep_long_input_prices(&mut self, in_effect: &Catalog) {
+    fn keep_long_input_prices(&mut self, in_effect: &ModelIndex<'_>) {
         let old = self.patterns.iter().find_map(|pattern| in_effect.find(self.vendor, pattern));
         if let Some(old) = old
             && let [entry] = &mut self.entries[..]
@@ -307,7 +292,7 @@ impl Model {
     }
 
     /// Fills in missing values from the models in `other` that match any of this model's patterns.
-    fn complete(&mut self, other: &Catalog) {
+    fn complete(&mut self, other: &ModelIndex<'_>) {
         let find = |pattern: &String| {
             let stem = pattern.trim_end_matches('*');
             // Try the pattern, then its text without the trailing `*`, and then that with the version suffix of

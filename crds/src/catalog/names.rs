@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::index::ModelIndex;
 use super::{Catalog, Model, Vendor};
 
 /// Each line is a vendor, a space and a model ID.
@@ -23,11 +24,12 @@ impl Catalog {
     /// A model of this catalog that `source` lacks is either retired or very new. It is taken to be new if it has a
     /// cache price, and is then listed by its first pattern.
     pub fn names(&self, source: &Self) -> Vec<String> {
+        let index = ModelIndex::new(&[self]);
         let mut names = BTreeSet::new();
         // The models of this catalog that `source` has an ID for, each by its vendor and first pattern.
         let mut covered = BTreeSet::new();
         for Model { vendor, patterns, .. } in &source.models {
-            if let Some(own) = self.find(*vendor, &patterns[0]) {
+            if let Some(own) = index.find(*vendor, &patterns[0]) {
                 names.insert((*vendor, &patterns[0]));
                 covered.insert((*vendor, &own.patterns[0]));
             }

@@ -5,6 +5,7 @@
 //! an input or output price that disappears. Prices are compared by their *path*, such as `input` or `flex output`.
 
 use super::entry::Entry;
+use super::index::ModelIndex;
 use super::{Catalog, Model};
 
 /// A price may rise or fall by this factor at most.
@@ -17,7 +18,7 @@ const LIMITS: [&str; 3] = ["contextWindow", "maxOutputTokens", "offPeak periods"
 impl Catalog {
     /// Removes the models whose prices are implausible, given the catalogs in effect. Returns one line for each.
     pub(super) fn hold_back(&mut self, imported: &Self, built_in: &Self) -> Vec<String> {
-        let in_effect = imported.followed_by(built_in);
+        let in_effect = ModelIndex::new(&[imported, built_in]);
         let mut held_back = Vec::new();
         self.models.retain(|model| {
             let doubt = model.patterns.iter().find_map(|pattern| {

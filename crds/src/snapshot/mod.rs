@@ -109,7 +109,8 @@ pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
     BudgetBuilder, ClassSelector, Condition, Discount, EntryRules, MissingDimension, OffPeak, Patch,
-    PathMatch, Position, PriceChange, PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
+    PathMatch, PatternIndex, Position, PriceChange, PriceOverride, PriceRow, PriceRows, PriceScope, Tier,
+    short_name,
 };
 pub(crate) use references::labels_match;
 pub(crate) use security::{AccessRule, Digest, DuplicateCredential, TokenCondition};

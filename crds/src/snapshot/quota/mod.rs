@@ -42,6 +42,7 @@ pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use capacity::{ClassSelector, short_name};
 pub(super) use condition::is_model;
 pub(crate) use condition::{Condition, PathMatch};
+pub(crate) use patterns::PatternIndex;
 pub(crate) use price::{OffPeak, PriceOverride};
 pub(crate) use price_change::{Discount, Patch, PriceChange};
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};

@@ -7,7 +7,7 @@ use tollgate_ratelimit::selector;
 
 /// Maps wildcard patterns to items.
 #[derive(Clone, Debug)]
-pub(super) struct PatternIndex<T> {
+pub(crate) struct PatternIndex<T> {
     exact: OrdMap<Box<str>, SmallVec<T, 1>>,
     by_prefix: OrdMap<Box<str>, Vec<(Box<str>, T)>>,
     /// The length of each prefix that was ever added, in ascending order. Patterns are short, so there are few.
@@ -21,7 +21,7 @@ impl<T> Default for PatternIndex<T> {
 }
 
 impl<T: Clone> PatternIndex<T> {
-    pub(super) fn insert(&mut self, pattern: &str, item: T) {
+    pub(crate) fn insert(&mut self, pattern: &str, item: T) {
         let Some((prefix, _)) = pattern.split_once('*') else {
             self.exact.entry(pattern.into()).or_default().push(item);
             return;
@@ -55,7 +55,7 @@ impl<T: Clone> PatternIndex<T> {
     }
 
     /// Calls `visit` with each item whose pattern matches `value`.
-    pub(super) fn for_each_match<'a>(&'a self, value: &str, mut visit: impl FnMut(&'a T)) {
+    pub(crate) fn for_each_match<'a>(&'a self, value: &str, mut visit: impl FnMut(&'a T)) {
         self.exact.get(value).into_iter().flatten().for_each(&mut visit);
         // Skip a length that splits a UTF-8 character. Longer prefixes may still match.
         for prefix in self.prefix_lengths.iter().filter_map(|length| value.get(..*length)) {
