@@ -89,13 +89,15 @@ pub(super) fn read(all: &Map<String, Value>) -> Import {
 /// The vendor, key and data of each model that names its provider. The first model with a given name wins, so they are
 /// in the order of `PROVIDERS`.
 pub(super) fn by_vendor(all: &Map<String, Value>) -> impl Iterator<Item = (Option<Vendor>, &str, &Value)> {
-    let rank = |model: &Value| PROVIDERS.iter().position(|(name, _)| model["litellm_provider"] == *name);
-    let mut models: Vec<_> = all.iter().filter(|(_, model)| model["litellm_provider"].is_string()).collect();
-    models.sort_by_key(|(_, model)| rank(model));
-    models.into_iter().map(move |(key, model)| {
-        let preset = || Vendor::of_preset(model["litellm_provider"].as_str()?);
-        (rank(model).map(|index| PROVIDERS[index].1).or_else(preset), key.as_str(), model)
-    })
+    let mut models = Vec::new();
+    for (key, model) in all {
+        let Some(provider) = model["litellm_provider"].as_str() else { continue };
+        let rank = PROVIDERS.iter().position(|(name, _)| *name == provider);
+        let vendor = rank.map(|index| PROVIDERS[index].1).or_else(|| Vendor::of_preset(provider));
+        models.push((rank, (vendor, key.as_str(), model)));
+    }
+    models.sort_by_key(|(rank, _)| *rank);
+    models.into_iter().map(|(_, model)| model)
 }
 
 /// The regions with their own prices for the model `name`, each with its factor on the prices under `key`.
