@@ -87,12 +87,15 @@ pub(super) struct ChangeOptions {
     pub(super) is_dry_run: bool,
     /// Whether resources that come from configuration files may be changed too.
     pub(super) scope: EditScope,
+    /// Whether the caller has sent no credential, and so would be locked out by a SignIn.
+    pub(super) lacks_credential: bool,
     /// If set, the change fails unless the store has this revision.
     revision: Option<u64>,
 }
 
 impl ChangeOptions {
-    pub(super) const DEFAULT: Self = Self { is_dry_run: false, scope: EditScope::ApiOnly, revision: None };
+    pub(super) const DEFAULT: Self =
+        Self { is_dry_run: false, scope: EditScope::ApiOnly, lacks_credential: false, revision: None };
     pub(super) const DRY_RUN: Self = Self { is_dry_run: true, ..Self::DEFAULT };
 
     pub(super) const fn at_revision(revision: u64) -> Self {
@@ -175,7 +178,7 @@ pub(super) async fn change(
             dry_run: options.is_dry_run,
             ..ChangeResult::default()
         };
-        let edits = plan(admin, request, &current, options.scope, &mut result)?;
+        let edits = plan(admin, request, &current, options, &mut result)?;
         // The warnings about the resources themselves come first.
         result.warnings.splice(0..0, edits.warnings.iter().map(ToString::to_string));
         let shows_fields = options.is_dry_run || matches!(request, ChangeRequest::Rollback(_));
@@ -229,7 +232,7 @@ fn plan(
     admin: &Admin,
     request: &ChangeRequest<'_>,
     current: &StoreView,
-    scope: EditScope,
+    ChangeOptions { scope, lacks_credential, .. }: ChangeOptions,
     result: &mut ChangeResult,
 ) -> Result<Edits, ApiError> {
     let resources = &current.resources;
@@ -246,7 +249,11 @@ fn plan(
     };
     let edits = match request {
         ChangeRequest::Apply(manifests) => {
-            apply(ApplyRequest { scope, ..restore_omitted(manifests.load(resources)?, result) })
+            let request = manifests.load(resources)?;
+            if lacks_credential && request.loaded.iter().any(|one| one.kind == "SignIn") {
+                return Err(locked_out());
+            }
+            apply(ApplyRequest { scope, ..restore_omitted(request, result) })
         }
         ChangeRequest::Compare(manifests, pruning) => {
             let request = restore_omitted(manifests.load(resources)?, result);
@@ -294,6 +301,13 @@ pub(super) fn history(admin: &Admin) -> Result<History, ApiError> {
         )
         .with_code(ErrorCode::UpgradeNeeded)
     })
+}
+
+fn locked_out() -> ApiError {
+    ApiError::unprocessable(
+        "nothing was changed: a SignIn closes the admin API to requests without credentials, so a mistake would lock \
+         you out. Start the nodes with TOLLGATE_ADMIN_TOKEN, or use a token from `tollgate token create`",
+    )
 }
 
 fn cannot_roll_back(error: &RollbackError) -> ApiError {

@@ -67,16 +67,9 @@ pub(super) fn manifests() -> [Content; 4] {
 pub(super) async fn put(
     AdminRequest { admin, principal, operator, uri, body, .. }: AdminRequest,
 ) -> JsonResult<ChangeResult> {
-    let options = options(uri.query())?;
+    let mut options = options(uri.query())?;
+    options.lacks_credential = principal.credential == Credential::None;
     let manifests = read(body, uri.query()).await?;
-    if principal.credential == Credential::None
-        && manifests.load(&admin.store.view().resources)?.loaded.iter().any(|one| one.kind == "SignIn")
-    {
-        return Err(ApiError::unprocessable(
-            "nothing was changed: a SignIn closes the admin API to requests without credentials, so a mistake would \
-             lock you out. Start the nodes with TOLLGATE_ADMIN_TOKEN, or use a token from `tollgate token create`",
-        ));
-    }
     change(&admin, &ChangeRequest::Apply(manifests), options, &operator).await
 }
 
