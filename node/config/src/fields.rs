@@ -46,12 +46,12 @@ pub fn differences(before: Option<&ResourceSource>, after: Option<&ResourceSourc
     let shown = |source: Option<&ResourceSource>| {
         source.map_or(Value::Null, |source| content(source.redacted(Audience::Others)))
     };
-    let real = |source: Option<&ResourceSource>| {
-        source.and_then(ResourceSource::to_raw_json).map_or(Value::Null, content)
-    };
+    let real = |source: &ResourceSource| source.to_raw_json().map_or(Value::Null, content);
+    // If a resource is created or deleted, all of its values differ, so the secret ones need not be parsed.
+    let (real_before, real_after) = before.zip(after).map_or_default(|(old, new)| (real(old), real(new)));
     let mut fields = Vec::new();
-    let old = Side { shown: &shown(before), real: &real(before) };
-    let new = Side { shown: &shown(after), real: &real(after) };
+    let old = Side { shown: &shown(before), real: &real_before };
+    let new = Side { shown: &shown(after), real: &real_after };
     compare("", old, new, &mut fields);
 
     // Also report each variable whose value has changed. The values may be secrets, so they are hidden.
@@ -158,13 +158,27 @@ impl Side<'_> {
 mod tests {
     use super::*;
 
+    fn consumer(spec: &str) -> ResourceSource {
+        let text = format!("kind: Consumer\nmetadata: {{name: a}}\nspec: {spec}");
+        let (mut loaded, _) = tollgate_crds::parse("a.yaml", &text, &|_| None);
+        loaded.remove(0).source().clone()
+    }
+
+    fn describe(field: FieldChange) -> String {
+        let [before, after] = [field.before, field.after].map(|text| text.unwrap_or_else(|| "-".to_owned()));
+        format!("{} {before} {after}", field.path)
+    }
+
+    #[test]
+    fn all_values_of_a_created_or_deleted_resource_are_listed() {
+        let source = consumer("{team: a, apiKeys: [{key: sk-1}]}");
+        let listed = |before, after| differences(before, after).into_iter().map(describe).collect::<Vec<_>>();
+        assert_eq!(listed(None, Some(&source)), ["spec.apiKeys[0].key - (hidden)", "spec.team - a"]);
+        assert_eq!(listed(Some(&source), None), ["spec.apiKeys[0].key (hidden) -", "spec.team a -"]);
+    }
+
     #[test]
     fn only_the_values_that_differ_are_listed() {
-        let consumer = |spec: &str| {
-            let text = format!("kind: Consumer\nmetadata: {{name: a}}\nspec: {spec}");
-            let (mut loaded, _) = tollgate_crds::parse("a.yaml", &text, &|_| None);
-            loaded.remove(0).source().clone()
-        };
         #[rustfmt::skip]
         let rows = [
             ("{team: a}",                        "{team: b}",                     "spec.team a b"),
@@ -174,11 +188,6 @@ mod tests {
             ("{apiKeys: [{key: sk-1}]}",         "{apiKeys: [{key: sk-2}]}",      "spec.apiKeys[0].key (hidden) (hidden)"),
         ];
         for (old, new, want) in rows {
-            let describe = |field: FieldChange| {
-                let [before, after] =
-                    [field.before, field.after].map(|text| text.unwrap_or_else(|| "-".to_owned()));
-                format!("{} {before} {after}", field.path)
-            };
             let found = differences(Some(&consumer(old)), Some(&consumer(new)));
             assert_eq!(found.into_iter().map(describe).collect::<String>(), want);
             assert_eq!(is_equivalent(&consumer(old), &consumer(new)), want.is_empty(), "{new}");
