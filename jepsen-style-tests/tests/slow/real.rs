@@ -45,7 +45,7 @@ fn assert_holds(line: &str, extra_args: &[&str], expected: &[&str]) {
     for property in SAFETY_PROPERTIES {
         assert!(printed.contains(&format!("holds  {property}")), "{property}");
     }
-    // An older release has no batches.
+    // The oldest releases have no batches.
     assert!(std::env::var_os(OLDER).is_some() || !printed.contains("accepted 0 batches"));
     for text in expected {
         assert!(printed.contains(text), "missing from the output: {text}");
